@@ -26,21 +26,21 @@ local call, pcall_ = redis.call, redis.pcall
 local time = call('time')
 local us = time[1] * 1000000 + time[2]
 local now = math.floor(us / 1000)
-local alone = math.huge
+local alone, any_token = math.huge, ('%x'):rep(32)
 local step = ARGV[#ARGV] == 'fenced' and 4 or 3
 
--- The lock that we are working on, how many hold it, and whether we do. An exclusive holder is a string, its token, and counts as `alone`.
--- Others are members of a zset, each with the time at which its lease ends.
-local lock, waiting, asked, holders, ours
+-- The lock that we are working on, its value, how many hold it, and whether we do. An exclusive holder is a string, its token, and counts as
+-- `alone`. Others are members of a zset, each with the time at which its lease ends.
+local lock, waiting, asked, held, holders, ours
 
 local function look_at(i)
   lock, waiting, asked = KEYS[i], KEYS[i + 1], KEYS[i + 2]
-  local held = pcall_('get', lock)
+  held = pcall_('get', lock)
   holders, ours = held and alone or 0, held == token
   if type(held) == 'table' then
     -- If it is no zset of tokens, it belongs to another program: fail with the error of GET and leave it alone.
     local one = pcall_('zrange', lock, 0, 0)[1]
-    if not (one and one:find(('%x'):rep(32))) then call('get', lock) end
+    if not (one and one:find(any_token)) then call('get', lock) end
     call('zremrangebyscore', lock, '-inf', '(' .. now)
     holders, ours = call('zcard', lock), call('zscore', lock, token)
   end
@@ -54,15 +54,15 @@ end
 
 local function hold(who, together, ttl)
   if together == 1 then return call('set', lock, who, 'PX', ttl) end
-  -- If we have no right to PEXPIREAT, this fails before there is a key that would stay for ever.
-  if holders == 0 then call('pexpireat', lock, now + ttl) end
+  -- If we have no right to PEXPIREAT, fail before the token is added. Trying it on the lock itself would change other leases.
+  call('pexpireat', waiting, now + 2500)
   call('zadd', lock, now + ttl, who)
   trim()
 end
 
 local function leave(who)
   call('zrem', waiting, who)
-  call('hdel', asked, who)
+  call('hdel', asked, who, 'seen')
 end
 
 -- The first (0) or last (-1) in the line: its token, its limit, and how fast it responds. Removes clients that have stopped asking.
@@ -166,6 +166,17 @@ if op ~= 'ask' then
   return op == 'extend' and 1 or {ms, fence}
 end
 
+-- True for 10 s after the lock has changed hands although nobody has left the line: then the holder has used SET NX, and may wake nobody.
+-- If its value is no token, it may always be the same, so a later end of the lease counts as a change too.
+local function is_overtaken(left)
+  if type(held) ~= 'string' or held == 'released' then return end
+  local holder, ends = held:sub(1, 100), left < 0 and 0 or now + left
+  local at, ended, before = (call('hget', asked, 'seen') or ''):match('(%d+) (%d+) (.*)')
+  if at and (holder ~= before or ends > ended + 5 and not holder:find(any_token)) then at = now end
+  call('hset', asked, 'seen', (at or 0) .. ' ' .. ends .. ' ' .. holder)
+  return at and now - at < 10000
+end
+
 local limit, waited, responds = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6])
 for i = 1, #KEYS, step do
   look_at(i)
@@ -195,7 +206,10 @@ for i = 1, #KEYS, step do
       call('pexpire', waiting, 2500)
       stay(200)
       if is_new then call('pexpire', asked, 2500) end
-      if yields then return {0, 25, 1} end
+      if yields then
+        call('hset', asked, 'seen', '0 0 ') -- whoever takes the lock now overtakes us
+        return {0, 25, 1}
+      end
       last = waiter(-1) == token
       if not last then stay(1000) end
     end
@@ -205,9 +219,10 @@ for i = 1, #KEYS, step do
         leave(token)
         admit() -- those behind us may enter where we could not
       else
-        -- The first and the last also ask when the current lease ends.
+        -- The first and the last also ask when the current lease ends. Beside clients that wake nobody they poll, at uneven intervals.
         if last or waiter(0) == token then
           local left = call('pttl', lock)
+          if is_overtaken(left) then pause = 10 + now % 11 end
           if left >= 0 then pause = math.min(pause, left + 1) end
         end
         -- An old call is of no use any more. If the server refuses this key, nobody can be woken, and everybody has to ask often.
@@ -239,6 +254,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "269553ebaf0f08ccc4bae0043675cec2937a63f1"};
+inline constexpr script line_script{line_text.text(), "c7f825337a192dd1555ad1232c3c038e75ac0748"};
 
 } // namespace distlock::protocol

@@ -30,6 +30,8 @@ protected:
         return simulated_.run(
             {"EVAL", script, "3", "k", "k:distlock.waiting{k}", "k:distlock.asked{k}", op, token, ms, "1", "0", "50"});
     }
+    /// Returns after how many ms to ask again, or 0 if the lock is granted.
+    std::int64_t ask(std::string_view token) { return run_line("ask", token, "60000").elements().at(1).as_integer(); }
     reply release(std::string_view token) {
         const protocol::queued its{"k", {}};
         protocol::command out;
@@ -91,6 +93,52 @@ TEST_F(Line, leaves_no_key_for_ever_and_no_lock_taken_if_a_command_is_forbidden)
     }
 }
 
+TEST_F(Line, a_reader_that_is_refused_does_not_join_other_readers) {
+    const protocol::queued reader{"k", {}, protocol::queued::readers};
+    const auto read = [&](std::string_view token) {
+        protocol::command out;
+        reader.acquire(out, "k", token, std::chrono::minutes{1});
+        out.send_whole_text();
+        return reader.acquired(simulated_.execute(out.argv()));
+    };
+    ASSERT_EQ(read(me), protocol::verdict::yes);
+    redis_.trouble.denied = {"pexpireat"};
+    EXPECT_EQ(read(other), protocol::verdict::refused);
+    redis_.trouble.denied.clear();
+    EXPECT_EQ(run_line("release", me, "0"), reply::integer(1));
+    EXPECT_EQ(redis_.live_keys(), std::vector<std::string>{});
+}
+
+// Such clients wake nobody. They hold the lock for 180 ms out of every 200, with a new token each time or always with the same value.
+TEST_F(Line, a_waiter_finds_the_short_gaps_between_clients_that_only_use_set_nx) {
+    for (const bool has_tokens : {true, false}) {
+        simulated_.run({"FLUSHALL"});
+        for (std::int64_t ms = 0, asks_at = 10; asks_at > 0; ++ms, redis_.advance(1000)) {
+            ASSERT_LT(ms, 400) << has_tokens;
+            if (ms % 200 == 0) {
+                simulated_.run({"SET", "k", has_tokens ? std::to_string(ms) + other : "1", "NX", "PX", "60000"});
+            } else if (ms % 200 == 180) {
+                simulated_.run({"DEL", "k"});
+            }
+            if (ms == asks_at) {
+                const auto pause = ask(me);
+                asks_at = pause > 0 ? ms + pause : 0;
+            }
+        }
+    }
+}
+
+TEST_F(Line, a_waiter_asks_seldom_while_one_owner_keeps_the_lock_and_leaves_nothing_behind) {
+    simulated_.run({"SET", "k", "the owner before", "PX", "60000"});
+    EXPECT_EQ(ask(me), 200);
+    for (int ms = 0; ms < 12'000; ms += 200, redis_.advance(200'000)) {
+        simulated_.run({"SET", "k", other, "PX", "60000"}); // renewed
+        EXPECT_EQ(ask(me) == 200, ms >= 10'000) << ms;
+    }
+    release(me);
+    EXPECT_EQ(redis_.live_keys(), std::vector<std::string>{"k"});
+}
+
 // Some hosted servers do. (The simulated one does not, so the refusals are written into the script.)
 TEST_F(Line, clients_ask_often_if_the_server_refuses_undeclared_keys) {
     auto script = changed(std::string{protocol::line_script.text}, "pcall_('rpush', bell, pause)", "");
@@ -137,6 +185,7 @@ TEST_F(Line, notices_planted_mistakes) {
              mistake{"a side key stays for ever", "if is_new then call('pexpire', asked, 2500) end", ""},
              mistake{"a bell stays for ever", "pcall_('pexpire', bell, pause + 1000) == 1", "true"},
              mistake{"the last in the line does not look", "stay(200)", "stay(1000)"},
+             mistake{"waiters poll although nobody has overtaken them", "asked, who, 'seen')", "asked, who)"},
              mistake{"one of several locks is extended", "if not ours then return holders == alone and -1 or 0 end",
                      ""},
              mistake{"locks are not kept while waiting for others", "if #KEYS > step and waited >= 0 then",
@@ -148,7 +197,8 @@ TEST_F(Line, notices_planted_mistakes) {
                      "if held and not shared then"},
              mistake{"a short one as well", "held == ARGV[1] and", "held and"},
              mistake{"a short one leaves the others waiting", "redis.pcall('exists', ARGV[2]) == 0", "true"},
-             mistake{"who gives up stays in an exclusive line", "try('zrem', line, me)\ntry('hdel', asked, me)", ""},
+             mistake{"who gives up stays in an exclusive line", "try('zrem', line, me)\ntry('hdel', asked, me, 'seen')",
+                     ""},
              mistake{"the lock is handed to the dead", "alive and tonumber(alive) >", "0 <"},
              mistake{"who gives up beside readers calls nobody", "if answer == -1 then", "if held then"},
              mistake{"the next client is not woken", "call('rpush', line .. '.' .. who, 0)", ""},

@@ -36,6 +36,11 @@ void line_model::take(const std::string& token, std::int64_t limit, std::int64_t
     holders_[token] = now_ + ttl;
 }
 
+void line_model::overtake(const std::string& token, std::int64_t ttl) {
+    take(token, 1, ttl);
+    is_overtaken_ = true;
+}
+
 void line_model::leave(const std::string& token) {
     std::erase_if(line_, [&](const auto& each) { return each.token == token; });
 }
@@ -53,6 +58,7 @@ void line_model::admit(const std::string& asking) {
             return;
         }
         line_.erase(line_.begin());
+        is_overtaken_ = false;
         take(first.token, first.limit, first.responds);
         if (first.token != asking) {
             ring(first.token, 0);
@@ -155,6 +161,7 @@ int line_model::release_exclusive(const std::string& token, std::int64_t min_hol
     ring(first.token, 0);
     if (!is_shared) {
         line_.erase(line_.begin());
+        is_overtaken_ = false;
         take(first.token, 1, first.responds);
     }
     return found;

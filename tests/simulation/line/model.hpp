@@ -33,6 +33,10 @@ public:
     /// Returns how long to wait, or nullopt if the caller may take() the lock.
     std::optional<std::int64_t> ask(const question& q);
     void take(const std::string& token, std::int64_t limit, std::int64_t ttl);
+    /// As take(), by a client that ignores the line.
+    void overtake(const std::string& token, std::int64_t ttl);
+    /// True from then on until the next client is called. Waiters may ask more often during this time.
+    bool is_overtaken() const { return is_overtaken_; }
     /// Returns 1 if the token holds the lock, 0 if it does not, -1 if another one holds it alone.
     int find(const std::string& token) const;
     /// How much of the token's lease is left.
@@ -77,6 +81,7 @@ private:
     std::map<std::string, bell> bells_;
     std::optional<std::int64_t> free_; // when clients that only poll had their last chance
     std::int64_t free_ends_ = 0;
+    bool is_overtaken_ = false;
 };
 
 } // namespace distlock::simulation
