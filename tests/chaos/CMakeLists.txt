@@ -4,7 +4,7 @@
 find_package(CLI11 REQUIRED)
 
 add_executable(chaos main.cpp run.cpp plan.cpp worker.cpp history.cpp checker.cpp)
-target_link_libraries(chaos PRIVATE distlock_test_support CLI11::CLI11 distlock_developer)
+target_link_libraries(chaos PRIVATE distlock_test_support distlock::openssl CLI11::CLI11 distlock_developer)
 
 # Runs all locks side by side. With sanitizers, half the time is enough to see everything.
 set(seconds 60)

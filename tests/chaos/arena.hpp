@@ -4,9 +4,11 @@
 #include "chaos/history.hpp"
 #include "chaos/plan.hpp"
 #include "chaos/worker.hpp"
+#include "support/certificates.hpp"
 #include "support/fault_proxy.hpp"
 #include "support/process.hpp"
 #include "support/redis_server.hpp"
+#include "support/sentinel.hpp"
 #include "support/temp_dir.hpp"
 
 #include <array>
@@ -15,6 +17,7 @@
 #include <fstream>
 #include <iterator>
 #include <memory>
+#include <optional>
 #include <stdexcept>
 #include <stop_token>
 #include <string>
@@ -25,7 +28,8 @@ namespace chaos {
 
 using namespace std::chrono_literals;
 
-/// Servers, and workers that share a lock on them. Each worker reaches each server through a proxy of its own.
+/// Servers, and workers that share a lock on them. Each worker reaches each server through a proxy of its own, except over TLS, which
+/// the proxy cannot read, and over a sentinel or a cluster, which name the server's real address.
 class arena {
     using fault_proxy = distlock::test::fault_proxy;
     using redis_server = distlock::test::redis_server;
@@ -34,10 +38,17 @@ public:
     arena(std::string lock, std::uint64_t seed)
         : lock_{std::move(lock)}
         , seed_{seed} {
+        auto options = lock_ == "over_tls" ? authority_.server()
+                                           : distlock::test::redis_server_options{.cluster = lock_ == "over_cluster"};
         // Acknowledged writes survive a kill, as the locks assume.
-        const std::vector<std::string> durable{"--appendonly", "yes", "--appendfsync", "always"};
+        options.args.insert(options.args.end(), {"--appendonly", "yes", "--appendfsync", "always"});
         for (int i = 0; i < (lock_ == "redlock" ? 3 : 1); ++i) {
-            servers_.push_back(std::make_unique<redis_server>(distlock::test::redis_server_options{durable}));
+            servers_.push_back(std::make_unique<redis_server>(options));
+        }
+        if (options.cluster) {
+            server_at(0).serve_slots();
+        } else if (lock_ == "over_sentinel") {
+            sentinel_.emplace(server_at(0).port(), 1);
         }
         for (std::size_t i = 0; i < servers_.size(); ++i) {
             watchers_.emplace_back([this, i](const std::stop_token& stop) {
@@ -55,6 +66,9 @@ public:
     const std::filesystem::path& history() const { return dir_.path(); }
     /// The output of workers that did not end as they should.
     const std::string& complaints() const { return complaints_; }
+
+    /// False for faults that need a proxy, where there is none.
+    bool can_cause(fault what) const { return has_proxies() || what < fault::cut_worker || what > fault::lose_answer; }
 
     void carry_out(const step& next) {
         switch (next.what) {
@@ -126,8 +140,8 @@ private:
                 try {
                     answered = !server.command({"SET", "beat", "1"}).is_error();
                 } catch (const std::runtime_error&) { // it is down
-                    std::this_thread::sleep_for(1ms);
                 }
+                std::this_thread::sleep_for(answered ? 0ms : 1ms);
             }
             if (now() - due > 1ms) {
                 log(what::late, 0, due);
@@ -135,6 +149,7 @@ private:
         }
     }
 
+    bool has_proxies() const { return !lock_.starts_with("over_"); }
     worker& worker_at(int place) { return workers_.at(static_cast<std::size_t>(place)); }
     redis_server& server_at(int place) { return *servers_.at(static_cast<std::size_t>(place)); }
     recorder log_about(int who) const { return {dir_.path() / "run.history", who}; }
@@ -145,12 +160,22 @@ private:
     void start(worker& place) {
         place.number = ++started_;
         place.ways.clear();
-        std::vector<std::string> command{
-            "/proc/self/exe",      "--worker",  std::to_string(place.number), "--lock", lock_, "--seed",
-            std::to_string(seed_), "--history", dir_.path().string()};
+        std::vector<std::string> command{"/proc/self/exe",
+                                         "--worker",
+                                         std::to_string(place.number),
+                                         "--lock",
+                                         lock_,
+                                         "--seed",
+                                         std::to_string(seed_),
+                                         "--history",
+                                         dir_.path().string(),
+                                         "--ca-file",
+                                         authority_.ca_file()};
         for (const auto& each : servers_) {
-            place.ways.push_back(std::make_unique<fault_proxy>(*each));
-            command.insert(command.end(), {"--server", place.ways.back()->url_unix()});
+            const auto url = has_proxies() ? place.ways.emplace_back(std::make_unique<fault_proxy>(*each))->url_unix()
+                             : sentinel_   ? sentinel_->url()
+                                           : each->url_tcp();
+            command.insert(command.end(), {"--server", url});
         }
         place.process = distlock::test::process{command, output(place)};
     }
@@ -212,7 +237,9 @@ private:
     std::string lock_;
     std::uint64_t seed_;
     distlock::test::temp_dir dir_;
+    distlock::test::authority authority_;
     std::vector<std::unique_ptr<redis_server>> servers_;
+    std::optional<distlock::test::sentinel> sentinel_;
     int started_ = 0;
     std::array<worker, 4> workers_;
     std::string complaints_;

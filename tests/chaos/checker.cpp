@@ -167,23 +167,29 @@ private:
     std::map<thread, std::size_t> owning_;
 };
 
-void check_owners(const story& told, std::vector<violation>& found) {
-    const ownership* last = nullptr;
+void check_owners(const story& told, const setting& with, std::vector<violation>& found) {
+    std::vector<ownership> inside;
+    const event* before = nullptr; // the last owner that had the lock alone
+    const auto is_alone = [&](const ownership& each) { return each.begin.fence != 0 || with.together == 1; };
     for (const auto& next : told.owners) {
-        if (last != nullptr) {
-            const auto& before = last->begin;
-            if (next.begin.at < last->end) {
-                found.push_back({"two own the lock", before.at, next.begin.at});
-            }
+        std::erase_if(inside, [&](const ownership& each) { return each.end <= next.begin.at; });
+        inside.push_back(next);
+        if (inside.size() > 1 && std::ranges::any_of(inside, is_alone)) {
+            found.push_back({"two own the lock", inside.front().begin.at, next.begin.at});
+        } else if (std::ssize(inside) > with.together) {
+            found.push_back({"too many share the lock", inside.front().begin.at, next.begin.at});
+        }
+        if (!is_alone(next)) {
+            continue;
+        }
+        if (before != nullptr) {
             // Threads of a process may pass a lease on.
-            const bool is_same_lease = next.begin.who == before.who && next.begin.until == before.until;
-            if (next.begin.fence < before.fence || (next.begin.fence == before.fence && !is_same_lease)) {
-                found.push_back({"the number does not grow", before.at, next.begin.at});
+            const bool is_same_lease = next.begin.who == before->who && next.begin.until == before->until;
+            if (next.begin.fence < before->fence || (next.begin.fence == before->fence && !is_same_lease)) {
+                found.push_back({"the number does not grow", before->at, next.begin.at});
             }
         }
-        if (last == nullptr || next.end >= last->end) {
-            last = &next;
-        }
+        before = &next.begin;
     }
 }
 
@@ -195,8 +201,8 @@ void check_gap(const story& told, const setting& with, const interval& gap, int 
     auto excuses = told.outages;
     const auto on_its_way = 10ms + told.slowness({gap.from - 1s, gap.from});
     for (const auto& each : told.absences) {
-        // A command that arrived while another client had the lock has taken nothing, unless there are several servers.
-        if (each.who == owner || each.traces.from >= gap.from - on_its_way || with.servers > 1) {
+        // A command that arrived while another client had the lock has taken nothing, unless there are several servers or owners.
+        if (each.who == owner || each.traces.from >= gap.from - on_its_way || with.servers > 1 || with.together > 1) {
             excuses.push_back(each.traces);
         }
     }
@@ -243,7 +249,7 @@ std::vector<violation> check(const std::vector<event>& history, const setting& w
         return found;
     }
     const story told{history, with};
-    check_owners(told, found);
+    check_owners(told, with, found);
     interval gap{history.front().at, {}};
     int owner = -1;
     for (const auto& next : told.owners) {

@@ -16,10 +16,10 @@ namespace {
 using namespace std::chrono_literals;
 
 /// All violations found, one after the other.
-std::string found_in(std::vector<event> history, int servers = 1) {
+std::string found_in(std::vector<event> history, int servers = 1, int together = 1) {
     std::ranges::stable_sort(history, {}, &event::at);
     std::string all;
-    for (const auto& each : check(history, {.longest_ttl = 5s, .servers = servers})) {
+    for (const auto& each : check(history, {.longest_ttl = 5s, .servers = servers, .together = together})) {
         all += each.text + ". ";
     }
     return all;
@@ -40,6 +40,13 @@ TEST(ChaosChecker, TwoOwners) {
     EXPECT_EQ(found_in({got(1s, 1, 9s, 1), got(2s, 2, 3s, 2), releases(3s, 2), got(4s, 3, 9s, 3)}),
               "two own the lock. two own the lock. ")
         << "a short one within a long one";
+}
+
+TEST(ChaosChecker, SharedByTwo) {
+    EXPECT_EQ(found_in({got(1s, 1, 6s, 0), got(2s, 2, 7s, 0), got(6s, 3, 8s, 0), got(8s, 4, 9s, 1)}, 1, 2), "");
+    EXPECT_EQ(found_in({got(1s, 1, 6s, 0), got(2s, 2, 7s, 0), got(3s, 3, 8s, 0)}, 1, 2), "too many share the lock. ");
+    EXPECT_EQ(found_in({got(1s, 1, 6s, 0), got(2s, 2, 7s, 1)}, 1, 2), "two own the lock. ") << "a writer enters";
+    EXPECT_EQ(found_in({got(1s, 1, 6s, 1), got(2s, 2, 7s, 0)}, 1, 2), "two own the lock. ") << "a reader enters";
 }
 
 TEST(ChaosChecker, StoppedOnItsWayBackWithADeadLease) {

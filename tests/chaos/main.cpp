@@ -28,6 +28,7 @@ int main(int argc, char** argv) try {
     auto* const worker = app.add_option("--worker", job.number)->group(""); // how a run starts its workers
     app.add_option("--history", job.history)->group("");
     app.add_option("--server", job.servers)->group("");
+    app.add_option("--ca-file", job.ca_file)->group("");
     CLI11_PARSE(app, argc, argv);
 
     if (*worker) {

@@ -10,6 +10,7 @@
 #include <functional>
 #include <iostream>
 #include <iterator>
+#include <limits>
 #include <sstream>
 #include <thread>
 #include <vector>
@@ -43,6 +44,9 @@ bool run(const std::string& lock, std::uint64_t seed, std::chrono::seconds durat
     const auto start = now();
     const auto own_seed = seed + std::hash<std::string>{}(lock); // the locks have different faults
     for (const auto& next : plan_faults(own_seed, duration, here.workers(), here.servers())) {
+        if (!here.can_cause(next.what)) {
+            continue;
+        }
         std::this_thread::sleep_for(start + next.at - now());
         here.carry_out(next);
         faults.at(static_cast<std::size_t>(next.what)) += next.begins ? 1 : 0;
@@ -51,7 +55,10 @@ bool run(const std::string& lock, std::uint64_t seed, std::chrono::seconds durat
     here.end();
 
     const auto history = read_history(here.history());
-    const auto found = check(history, {longest_ttl, here.servers()});
+    const int together = lock == "semaphore"         ? permits
+                         : lock == "read_write_lock" ? std::numeric_limits<int>::max()
+                                                     : 1;
+    const auto found = check(history, {longest_ttl, here.servers(), together});
     const bool is_well = found.empty() && here.complaints().empty();
     std::ostringstream out;
     out << lock << ": held " << std::ranges::count(history, what::got, &event::what) << " times in " << duration.count()

@@ -1,11 +1,17 @@
 // SPDX-License-Identifier: MIT
 #include "chaos/worker.hpp"
 
+#include "distlock/cluster.hpp"
 #include "distlock/hiredis.hpp"
 #include "distlock/multi_lock.hpp"
+#include "distlock/openssl.hpp"
 #include "distlock/process_lock.hpp"
+#include "distlock/read_write_lock.hpp"
+#include "distlock/recursive_lock.hpp"
 #include "distlock/redis_lock.hpp"
 #include "distlock/redlock.hpp"
+#include "distlock/semaphore.hpp"
+#include "distlock/sentinel.hpp"
 #include "distlock/watchdog.hpp"
 
 #include "chaos/dice.hpp"
@@ -53,6 +59,23 @@ void hold(const Lock& lock, std::chrono::microseconds length, const recorder& lo
     }
 }
 
+/// Takes a read_write_lock for reading half of the time.
+template <class Lock>
+bool acquire(Lock& lock, std::chrono::microseconds patience, [[maybe_unused]] dice& random, std::error_code& ec) {
+    if constexpr (requires { lock.unlock_shared(); }) {
+        if (random.once_in(2)) {
+            return lock.try_lock_shared_for(patience, ec);
+        }
+    }
+    return lock.try_lock_for(patience, ec);
+}
+
+template <class Lock>
+std::uint64_t fence_of(const Lock& lock) {
+    return lock.fence();
+}
+std::uint64_t fence_of(const distlock::semaphore<hiredis_connection>& /*lock*/) { return 0; }
+
 template <class Lock>
 void take_turns(Lock& lock, const recorder& log, int thread, std::uint64_t seed) {
     dice random{seed};
@@ -60,8 +83,8 @@ void take_turns(Lock& lock, const recorder& log, int thread, std::uint64_t seed)
         const auto patience = random.once_in(4) ? random.between(1us, 100ms) : 10s;
         std::error_code ec;
         log(what::asks, thread);
-        if (lock.try_lock_for(patience, ec)) {
-            log(what::got, thread, lock.valid_until().time_since_epoch(), lock.fence());
+        if (acquire(lock, patience, random, ec)) {
+            log(what::got, thread, lock.valid_until().time_since_epoch(), fence_of(lock));
             hold(lock, random.once_in(4) ? random.between(1ms, 2s) : random.between(100us, 20ms), log, thread);
             log(what::releases, thread);
             if (random.once_in(2)) {
@@ -85,9 +108,27 @@ void work(const job& its) {
     const auto seed = its.seed * 1000 + static_cast<std::uint64_t>(its.number);
     const std::string key = "chaos";
     distlock::lock_options options{.ttl = its.number % 2 == 0 ? longest_ttl : 1s, .fenced = true};
-    hiredis_connection server{its.servers.front()};
-    if (its.lock == "redis_lock") {
+    distlock::hiredis_options how;
+    if (its.lock == "over_tls") {
+        how.tls = distlock::openssl{.ca_file = its.ca_file};
+    }
+    hiredis_connection server{its.servers.front(), how};
+    if (its.lock == "redis_lock" || its.lock == "over_tls") {
         distlock::redis_lock lock{server, key, options};
+        take_turns(lock, log, 0, seed);
+    } else if (its.lock == "over_sentinel") {
+        distlock::sentinel_connection master{its.servers, "mymaster"};
+        distlock::recursive_lock<distlock::redis_lock<hiredis_connection>> lock{master, key, options};
+        take_turns(lock, log, 0, seed);
+    } else if (its.lock == "over_cluster") {
+        distlock::cluster_connection cluster{its.servers};
+        distlock::redis_lock lock{cluster, key, options};
+        take_turns(lock, log, 0, seed);
+    } else if (its.lock == "read_write_lock") {
+        distlock::read_write_lock lock{server, key, options};
+        take_turns(lock, log, 0, seed);
+    } else if (its.lock == "semaphore") {
+        distlock::semaphore lock{server, key, permits, {.ttl = options.ttl}};
         take_turns(lock, log, 0, seed);
     } else if (its.lock == "multi_lock") {
         distlock::multi_lock lock{server, {key, key + ":2"}, options};

@@ -11,9 +11,11 @@
 
 namespace chaos {
 
-/// `no_lock` lets everybody in.
-inline constexpr std::array<std::string_view, 6> locks{"redis_lock", "multi_lock",   "process_lock",
-                                                       "redlock",    "watched_lock", "no_lock"};
+/// Those named `over_...` are a redis_lock over that transport. `no_lock` lets everybody in.
+inline constexpr std::array<std::string_view, 11> locks{"redis_lock",    "multi_lock",      "process_lock", "redlock",
+                                                        "watched_lock",  "read_write_lock", "semaphore",    "over_tls",
+                                                        "over_sentinel", "over_cluster",    "no_lock"};
+inline constexpr int permits = 2; ///< of the semaphore
 inline constexpr std::chrono::seconds longest_ttl{5};
 
 struct job {
@@ -22,6 +24,7 @@ struct job {
     std::uint64_t seed;
     std::filesystem::path history;    ///< folder
     std::vector<std::string> servers; ///< their URLs
+    std::string ca_file;              ///< for TLS
 };
 
 /// Takes and releases the lock again and again until SIGTERM, and records when.
