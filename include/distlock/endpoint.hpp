@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/detail/needs_cxx20.hpp"
+#include "distlock/detail/number.hpp"
 #include "distlock/error.hpp"
 
 #include <charconv>
@@ -68,12 +69,11 @@ inline std::string percent_decoded(std::string_view text) {
 
 template <class Number>
 Number url_number(std::string_view text, Number most, const char* complaint) {
-    Number value{};
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-    if (text.empty() || error != std::errc{} || end != text.data() + text.size() || value < 0 || value > most) {
+    const auto value = number_in<Number>(text);
+    if (!value || *value < 0 || *value > most) {
         refuse_url(complaint);
     }
-    return value;
+    return *value;
 }
 
 inline bool ends_with_port(std::string_view text) noexcept {

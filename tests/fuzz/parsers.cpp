@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: MIT
 //
-// Everything that reads what others have written, for libFuzzer: replies and what locks make of them, slot maps, redirections, logins, URLs,
-// durations. An input is a stream of replies, and each of its lines is also a text of the other kinds.
+// Everything that reads what others have written, for libFuzzer: replies and what locks make of them, slot maps, redirections, logins,
+// sentinels' answers, URLs, durations, tokens. An input is a stream of replies, and each of its lines is also a text of the other kinds.
 #include "duration_option.hpp"
 
 #include <distlock/detail/message.hpp>
+#include <distlock/detail/token.hpp>
 #include <distlock/endpoint.hpp>
 #include <distlock/protocol/holder.hpp>
 #include <distlock/protocol/queued.hpp>
 #include <distlock/protocol/server_errors.hpp>
+#include <distlock/sentinel.hpp>
 #include <distlock/transport/client_identity.hpp>
 #include <distlock/transport/hiredis_reader.hpp>
 #include <distlock/transport/session.hpp>
@@ -52,6 +54,10 @@ void ask_all(const reply& answer) {
         expect(range.first <= range.last && range.last < detail::slots_of_a_cluster, "a range is one of slots");
         expect(!range.master.host.empty(), "a master has a host");
     }
+    if (const auto master = detail::master_in(answer)) {
+        expect(answer.elements()[1].text().ends_with(std::to_string(master->port)),
+               "the port is the one that the sentinel named");
+    }
     for (const bool fenced : {false, true}) {
         const protocol::queued lock{"k", {.fenced = fenced}};
         const auto found = lock.acquired(answer);
@@ -82,6 +88,10 @@ void read_all(std::string_view line) {
         expect(to->slot < detail::slots_of_a_cluster && !to->to.host.empty(), "a redirection leads to a node");
     }
     detail::client_identity::in(line);
+    if (const auto owner = detail::owner_of(line); !owner.empty()) {
+        expect(std::string{detail::secret_of(line)}.append("|").append(owner) == line,
+               "a token is its secret and its label");
+    }
     protocol::forbids_scripts(line);
     expect(detail::redacted(line, "ab").find("ab") == std::string::npos, "no secret stays");
     if (const auto time = duration_option::read(line)) {

@@ -1,17 +1,16 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/detail/number.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/slot.hpp"
 
 #include <algorithm>
-#include <charconv>
 #include <cstddef>
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -25,15 +24,6 @@ struct node_address {
     std::string text() const { return host + ':' + std::to_string(port); }
     friend bool operator==(const node_address&, const node_address&) = default;
 };
-
-/// Returns `text` as a number of this type, or nullopt if any part of it is not.
-template <class Number>
-std::optional<Number> number_in(std::string_view text) {
-    Number number{};
-    const auto* const end = text.data() + text.size();
-    const auto read = std::from_chars(text.data(), end, number);
-    return read.ec == std::errc{} && read.ptr == end ? std::optional{number} : std::nullopt;
-}
 
 /// Removes the text up to the first `separator` from `rest`, and the separator too. Returns that text.
 inline std::string_view split_off(std::string_view& rest, char separator) {
