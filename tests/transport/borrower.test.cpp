@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #include <distlock/transport/borrower.hpp>
 
+#include "support/in_a_fork.hpp"
 #include "transport/fake_server.hpp"
 
 #include <gtest/gtest.h>
@@ -8,10 +9,14 @@
 #include <array>
 #include <chrono>
 #include <memory>
+#include <optional>
 #include <stop_token>
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <tuple>
+#include <utility>
+#include <vector>
 
 namespace distlock::detail {
 namespace {
@@ -19,21 +24,39 @@ namespace {
 using namespace std::chrono_literals;
 using test::fake_server;
 using test::fake_source;
+using test::one_thread_clock;
+using test::time_taken_by;
 using test::waiting_clock;
 using test::resp::argv;
 
 class Borrower : public ::testing::Test {
 protected:
+    using transport = borrower<one_thread_clock>;
+
     static constexpr std::array<std::string_view, 1> ping{"PING"};
     static constexpr std::array<std::string_view, 5> take{"SET", "k", "token", "NX", "PX"};
     static constexpr std::array<std::string_view, 3> wait_for_call{"BLPOP", "k", "5"};
 
     static auto in(lease_clock::duration time) { return waiting_clock::now() + time; }
+    static lease_clock::duration wait_any(const std::vector<transport*>& which, lease_clock::duration time = 1s) {
+        return time_taken_by([&] { transport::wait_any<transport>(which, in(time)); });
+    }
+    /// The same server, as a master that sentinels name.
+    transport::access through_sentinels() {
+        there.answer = [](const argv& words) { return words[0] == "ROLE" ? "*1\r\n$6\r\nmaster\r\n" : "+OK\r\n"; };
+        auto to = access->to;
+        to.find_by([this](bool, auto, std::string&, bool&) { return std::optional{master}; }, "mymaster");
+        return std::make_shared<server_access<one_thread_clock>>(std::move(to));
+    }
+    void answer_only_logins() {
+        there.answer = [](const argv&) { return ""; };
+    }
 
+    endpoint master;
     fake_server there;
-    const std::shared_ptr<server_access<waiting_clock>> access = std::make_shared<server_access<waiting_clock>>(
+    const std::shared_ptr<server_access<one_thread_clock>> access = std::make_shared<server_access<one_thread_clock>>(
         session{{}, {.connections = 2}, std::make_shared<fake_source>(there)});
-    borrower<waiting_clock> lock{access};
+    transport lock{access};
     std::error_code ec;
 };
 
@@ -50,6 +73,8 @@ TEST_F(Borrower, replies_come_in_the_order_of_the_commands) {
     EXPECT_EQ(lock.sent(), lock.received());
     lock.receive(in(1s), ec);
     EXPECT_EQ(ec, errc::unknown_outcome) << "nothing was asked";
+    EXPECT_EQ(lock.last_error(), "there is no reply to wait for");
+    EXPECT_EQ(lock.sent(), 3U);
     EXPECT_EQ(there.streams, 1);
 }
 
@@ -104,11 +129,11 @@ TEST_F(Borrower, a_stop_ends_the_wait_for_any_reply) {
 
 TEST_F(Borrower, waits_for_replicas_over_a_connection_of_its_own) {
     lock.keep_apart(100ms);
-    borrower<waiting_clock> other{access};
+    transport other{access};
     lock.execute(ping, in(1s), ec);
     other.execute(ping, in(1s), ec);
     EXPECT_EQ(there.streams, 2);
-    borrower<waiting_clock> third{access};
+    transport third{access};
     third.keep_apart(100ms);
     third.execute(ping, in(1s), ec);
     EXPECT_FALSE(ec);
@@ -123,6 +148,276 @@ TEST_F(Borrower, a_release_is_made_up_for_once_the_server_is_back) {
     there.is_down = false;
     EXPECT_EQ(lock.execute(ping, in(1s), ec), reply::status("OK"));
     EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+}
+
+TEST_F(Borrower, a_release_is_sent_at_once_and_has_a_reply) {
+    ec = errc::protocol;
+    lock.entrust(ping, in(1s), ec);
+    EXPECT_FALSE(ec);
+    EXPECT_TRUE(there.has_heard({"PING"}));
+    EXPECT_EQ(lock.receive(in(1s), ec), reply::status("OK"));
+}
+
+TEST_F(Borrower, a_command_without_a_connection_by_its_deadline_is_never_sent) {
+    there.connecting = stream::progress::pending;
+    lock.execute(take, in(10ms), ec);
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_EQ(lock.last_error(), "still connecting");
+    lock.await(wait_for_call, in(10ms), ec);
+    EXPECT_EQ(ec, errc::unreachable);
+    lock.send(take, in(10ms), ec);
+    EXPECT_EQ(ec, errc::unreachable);
+    there.connecting = stream::progress::connected;
+    lock.send(ping, in(1s), ec);
+    EXPECT_FALSE(ec);
+    EXPECT_EQ(there.heard, std::vector<argv>{{"PING"}});
+}
+
+TEST_F(Borrower, sending_succeeds_if_another_thread_does_it) {
+    transport other{access};
+    other.execute(ping, in(1s), ec);
+    there.while_sending = [&] {
+        lock.send(take, in(1s), ec);
+        EXPECT_FALSE(ec);
+    };
+    other.ask(ping);
+    EXPECT_EQ(lock.receive(in(1s), ec), reply::status("OK"));
+}
+
+TEST_F(Borrower, a_command_counts_as_sent_even_if_the_connection_ends_at_once) {
+    lock.execute(ping, in(1s), ec);
+    there.while_sending = [&] { access->here().common.drop(1); };
+    lock.send(take, in(1s), ec);
+    EXPECT_FALSE(ec);
+    lock.receive(in(1s), ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Borrower, try_receive_reads_what_has_arrived_and_no_more_than_it_needs) {
+    ec = errc::protocol;
+    EXPECT_FALSE(lock.try_receive(ec));
+    EXPECT_FALSE(ec);
+    lock.send(ping, in(1s), ec);
+    there.is_silent = true;
+    EXPECT_FALSE(lock.try_receive(ec));
+    there.is_silent = false;
+    EXPECT_EQ(lock.try_receive(ec), reply::status("OK"));
+
+    lock.send(ping, in(1s), ec);
+    lock.go_on();
+    lock.send(ping, in(1s), ec);
+    there.receives = 0;
+    EXPECT_EQ(lock.try_receive(ec), reply::status("OK"));
+    EXPECT_EQ(there.receives, 0);
+}
+
+TEST_F(Borrower, remembers_the_connection_of_the_last_reply) {
+    lock.execute(ping, in(1s), ec);
+    EXPECT_EQ(lock.last_stream(), 1U);
+    lock.drop();
+    EXPECT_FALSE(lock.is_open());
+    there.is_down = true;
+    lock.execute(ping, in(1s), ec);
+    EXPECT_EQ(lock.last_stream(), 1U);
+    there.is_down = false;
+    answer_only_logins();
+    lock.execute(ping, in(10ms), ec);
+    EXPECT_EQ(lock.last_error(), "no reply in time");
+    EXPECT_EQ(lock.last_stream(), 1U);
+}
+
+TEST_F(Borrower, asking_only_precedes_the_next_command) {
+    lock.ask_before_next();
+    lock.execute(ping, in(1s), ec);
+    lock.execute(ping, in(1s), ec);
+    EXPECT_EQ(there.heard, (std::vector<argv>{{"ASKING"}, {"PING"}, {"PING"}}));
+}
+
+TEST_F(Borrower, keeps_four_questions_to_use_them_again) {
+    const std::array asked{lock.ask(ping), lock.ask(ping), lock.ask(ping), lock.ask(ping), lock.ask(ping)};
+    for (const auto& each : asked) {
+        lock.finish(each, in(1s), ec);
+    }
+    for (const auto& each : asked) {
+        EXPECT_EQ(lock.ask(ping) == each, each != asked.back());
+    }
+}
+
+// ---- time limits
+
+TEST_F(Borrower, the_wait_for_replicas_is_added_to_the_command_timeout) {
+    answer_only_logins();
+    EXPECT_EQ(time_taken_by([&] { lock.execute(ping, in(1h), ec); }), 1s);
+    EXPECT_LE(there.receives, 3) << "without a stop token it does not poll";
+    lock.keep_apart(300ms);
+    EXPECT_EQ(time_taken_by([&] { lock.execute(ping, in(1h), ec); }), 1300ms);
+}
+
+TEST_F(Borrower, the_command_timeout_also_ends_a_wait_that_can_be_stopped_while_another_thread_reads) {
+    std::stop_source stop;
+    const auto token = stop.get_token();
+    lock.obey(&token);
+    transport other{access};
+    other.send(ping, in(1s), ec);
+    there.while_receiving = [&] { lock.execute(ping, in(1h), ec); };
+    EXPECT_EQ(time_taken_by([&] { other.go_on(); }), 1s);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    lock.obey(nullptr);
+}
+
+TEST_F(Borrower, after_a_stop_it_waits_twice_as_long_as_the_latest_answer_took_and_at_least_50_ms) {
+    answer_only_logins();
+    std::stop_source stop;
+    stop.request_stop();
+    const auto token = stop.get_token();
+    lock.obey(&token);
+    for (const auto& [latest, waits] : {std::pair{1ms, 50ms}, {80ms, 160ms}}) {
+        lock.waiting().latest_answer = latest;
+        EXPECT_EQ(time_taken_by([&] { lock.execute(ping, in(1h), ec); }), waits);
+    }
+    lock.obey(nullptr);
+}
+
+// ---- commands that block
+
+TEST_F(Borrower, does_not_block_while_all_connections_are_in_use) {
+    {
+        transport other{access};
+        other.keep_apart(100ms);
+        other.execute(ping, in(1s), ec);
+        EXPECT_FALSE(lock.block(wait_for_call, in(1s), {}, {}, ec));
+        EXPECT_EQ(ec, errc::unreachable);
+        EXPECT_EQ(lock.last_error(), "all 2 connections are in use");
+        EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(lock.await(wait_for_call, in(1s), ec).is_nil()); }), 20ms);
+        EXPECT_FALSE(ec);
+    }
+    EXPECT_EQ(lock.await(wait_for_call, in(1s), ec), reply::status("OK"));
+    EXPECT_EQ(there.streams, 1) << "the other lock has given its connection back";
+}
+
+TEST_F(Borrower, keeps_the_connection_of_a_blocking_command_unless_the_reply_is_an_error) {
+    lock.await(wait_for_call, in(1s), ec);
+    EXPECT_EQ(there.closes, 0);
+    there.answer = [](const argv&) { return "-READONLY a replica\r\n"; };
+    EXPECT_TRUE(lock.await(wait_for_call, in(1s), ec).is_error());
+    EXPECT_EQ(there.closes, 1);
+}
+
+TEST_F(Borrower, closes_a_connection_that_it_cannot_unblock) {
+    const auto stranger = test::resp::encode(reply::string("id=1 addr=elsewhere:1 laddr=b:1"));
+    for (const auto& [command, answer, unblocks, delay] : {
+             std::tuple{"LIST", stranger.c_str(), 0, 0ms},
+             {"LIST", "-NOPERM no\r\n", 0, 0ms},
+             {"INFO", "-NOPERM no\r\n", 0, 0ms},
+             {"UNBLOCK", "-NOPERM no\r\n", 1, 0ms},
+             {"UNBLOCK", ":0\r\n", 10, 100ms}, // the command may still be on its way
+         }) {
+        SCOPED_TRACE(std::string{command} + " " + answer);
+        answer_only_logins();
+        there.client_answers = {{command, answer}};
+        there.client_commands.clear();
+        there.closes = 0;
+        EXPECT_EQ(time_taken_by([&] { lock.await(wait_for_call, in(1s), ec); }), 1s + delay);
+        EXPECT_EQ(ec, errc::unknown_outcome);
+        EXPECT_EQ(there.client_commands["UNBLOCK"], unblocks);
+        EXPECT_EQ(there.closes, 1);
+    }
+}
+
+TEST_F(Borrower, an_attempt_to_unblock_is_not_made_up_for_later) {
+    there.answer = [this](const argv&) {
+        there.connecting = stream::progress::pending;
+        return "";
+    };
+    lock.await(wait_for_call, in(1s), ec);
+    there.connecting = stream::progress::connected;
+    EXPECT_TRUE(lock.settle_releases(in(1s)));
+    EXPECT_EQ(there.client_commands["LIST"], 0);
+}
+
+// ---- several servers
+
+TEST_F(Borrower, says_why_it_is_not_ready) {
+    there.is_down = true;
+    EXPECT_EQ(lock.ready({}), readiness::no);
+    EXPECT_EQ(lock.last_error(), "nobody is there");
+}
+
+TEST_F(Borrower, waits_5_ms_for_any_server_but_1_ms_if_it_can_only_watch_some) {
+    transport other{std::make_shared<server_access<one_thread_clock>>(access->to)};
+    EXPECT_EQ(wait_any({}), 0ms);
+    EXPECT_EQ(wait_any({&lock, &other}), 5ms);
+    lock.execute(ping, in(1s), ec);
+    EXPECT_EQ(wait_any({&lock, &other}), 1ms);
+    EXPECT_EQ(there.watched, 1U);
+    other.execute(ping, in(1s), ec);
+    EXPECT_EQ(wait_any({&lock, &other}), 5ms);
+    EXPECT_EQ(there.watched, 2U);
+    EXPECT_EQ(wait_any({&lock, &other}, 2ms), 2ms);
+}
+
+TEST_F(Borrower, the_wait_for_any_server_ends_when_another_thread_stops_reading) {
+    lock.send(ping, in(1s), ec);
+    auto& common = access->here().common;
+    ASSERT_NE(common.take_lead(nullptr, nullptr), nullptr);
+    one_thread_clock::while_sleeping = [&] { common.give_lead_back(nullptr, true); };
+    EXPECT_EQ(wait_any({&lock}), 0ms);
+    EXPECT_FALSE(std::exchange(one_thread_clock::while_sleeping, nullptr));
+}
+
+TEST_F(Borrower, reports_each_move_of_the_master_once) {
+    transport moving{through_sentinels()};
+    EXPECT_EQ(moving.address(), "mymaster");
+    moving.execute(ping, in(1s), ec);
+    EXPECT_EQ(moving.address(), "mymaster at 127.0.0.1:6379");
+    master.port = 7000;
+    waiting_clock::time += 1s;
+    EXPECT_TRUE(moving.has_moved());
+    EXPECT_FALSE(moving.has_moved());
+    moving.execute(ping, in(1s), ec);
+    EXPECT_EQ(moving.address(), "mymaster at 127.0.0.1:7000");
+}
+
+TEST_F(Borrower, doubt_only_closes_a_connection_of_its_own_to_a_master_that_moves) {
+    for (const bool moves : {false, true}) {
+        for (const bool is_apart : {false, true}) {
+            transport each{moves ? through_sentinels() : access};
+            if (is_apart) {
+                each.keep_apart(100ms);
+            }
+            each.execute(ping, in(1s), ec);
+            each.doubt_master();
+            EXPECT_EQ(each.is_open(), !(moves && is_apart));
+        }
+    }
+}
+
+// ---- forks
+
+TEST_F(Borrower, a_forked_child_uses_neither_the_replies_nor_the_connection_of_its_parent) {
+    lock.keep_apart(100ms);
+    lock.send(ping, in(1s), ec);
+    const auto child = [&] {
+        lock.receive(in(1s), ec);
+        if (lock.last_error() != "there is no reply to wait for") {
+            return 1;
+        }
+        lock.send(ping, in(1s), ec);
+        return lock.receive(in(1s), ec).is_status("OK") && there.streams == 2 ? 0 : 2;
+    };
+    EXPECT_EQ(test::in_a_fork(child), 0);
+}
+
+TEST_F(Borrower, its_destructor_reads_nothing_in_a_forked_child) {
+    auto parents = std::make_unique<transport>(access);
+    parents->keep_apart(100ms);
+    parents->send(ping, in(1s), ec);
+    const auto child = [&] {
+        there.receives = 0;
+        parents.reset();
+        return there.receives;
+    };
+    EXPECT_EQ(test::in_a_fork(child), 0);
 }
 
 } // namespace

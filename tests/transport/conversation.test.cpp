@@ -5,12 +5,18 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <chrono>
+#include <functional>
 #include <initializer_list>
+#include <map>
 #include <memory>
+#include <new>
+#include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 
 namespace distlock::detail {
 namespace {
@@ -18,25 +24,55 @@ namespace {
 using namespace std::chrono_literals;
 using test::fake_server;
 using test::fake_source;
+using test::one_thread_clock;
+using test::time_taken_by;
 using test::waiting_clock;
 using test::resp::argv;
 
 class Conversation : public ::testing::Test {
 protected:
-    using talk = conversation<waiting_clock>;
+    using talk = conversation<one_thread_clock>;
 
-    talk::handle ask(std::initializer_list<std::string_view> words, bool is_release = false) {
-        auto made = std::make_shared<question<waiting_clock>>();
+    ~Conversation() override { one_thread_clock::while_sleeping = nullptr; }
+
+    static lease_clock::time_point in(lease_clock::duration time) { return waiting_clock::now() + time; }
+
+    talk::handle ask(std::initializer_list<std::string_view> words, bool is_release = false,
+                     lease_clock::duration time = 5s) {
+        auto made = std::make_shared<question<one_thread_clock>>();
         made->write({words.begin(), words.size()}, 1s);
         made->is_release = is_release;
-        with->ask(made, waiting_clock::now() + 5s);
+        made->takes_a_lock = *words.begin() == "SET";
+        with->ask(made, in(time));
         return made;
     }
     /// Returns true if there was an answer or an error within five seconds.
     bool wait(const talk::handle& asked) { return with->wait(*asked, bell, waiting_clock::now() + 5s); }
+    talk::handle ask_to_release() { return ask({"DEL", "a"}, true); }
+    void open() { EXPECT_TRUE(wait(ask({"PING"}))); }
+    /// Begins again, with a new server and a new conversation.
+    void start_over(const endpoint& server = {}) {
+        with.reset();
+        there = {};
+        with = std::make_unique<talk>(session{server, {}, std::make_shared<fake_source>(there)});
+    }
+    /// Returns true if `bell` has rung since somebody last slept there.
+    bool has_rung() {
+        return time_taken_by([&] { bell->sleep_until(in(1ns)); }) == 0ns;
+    }
+    /// How long a caller that has 100 ms waits for this command to be sent.
+    lease_clock::duration time_to_send(const talk::handle& asked) {
+        return time_taken_by([&] { with->wait_until_sent(*asked, bell, in(100ms)); });
+    }
+    void expect_failure(const talk::handle& asked, errc code, std::string_view reason) {
+        ASSERT_TRUE(wait(asked));
+        EXPECT_EQ(asked->ec, code);
+        ASSERT_TRUE(asked->reason);
+        EXPECT_EQ(*asked->reason, reason);
+    }
 
     fake_server there;
-    const talk::bell bell = std::make_shared<sleeper<waiting_clock>>();
+    const talk::bell bell = std::make_shared<sleeper<one_thread_clock>>();
     std::unique_ptr<talk> with = std::make_unique<talk>(session{{}, {}, std::make_shared<fake_source>(there)});
 };
 
@@ -122,7 +158,7 @@ TEST_F(Conversation, a_release_goes_over_an_overdue_connection_before_that_is_cl
     ASSERT_TRUE(wait(ask({"PING"})));
     there.answer = [](const argv&) { return ""; };
     ask({"SET", "a", "1"});
-    waiting_clock::time += 1100ms;
+    waiting_clock::time += 1s;
     const auto release = ask({"DEL", "a"}, true);
     EXPECT_EQ(there.streams, 1);
     EXPECT_TRUE(there.has_heard({"DEL", "a"}));
@@ -183,6 +219,538 @@ TEST_F(Conversation, waits_a_little_for_outstanding_replies_at_its_end) {
     const auto begun = waiting_clock::now();
     with.reset();
     EXPECT_EQ(waiting_clock::now() - begun, 100ms);
+}
+
+// ---- before a command is sent
+
+TEST_F(Conversation, only_a_release_goes_over_an_overdue_connection) {
+    open();
+    there.is_silent = true;
+    ask({"GET", "a"});
+    waiting_clock::time += 1s;
+    EXPECT_FALSE(ask({"GET", "b"})->is_settled());
+    EXPECT_FALSE(there.has_heard({"GET", "b"}));
+}
+
+TEST_F(Conversation, finds_the_end_of_the_stream_behind_unread_replies) {
+    open();
+    const auto unread = ask({"GET", "a"});
+    there.is_closing = true;
+    waiting_clock::time += 10ms;
+    ask_to_release();
+    EXPECT_EQ(unread->answer, reply::status("OK"));
+    EXPECT_FALSE(there.has_heard({"DEL", "a"}));
+}
+
+TEST_F(Conversation, only_reads_before_sending_if_the_last_reply_is_older_than_a_millisecond) {
+    open();
+    there.receives = 0;
+    waiting_clock::time += 1ms;
+    ask({"GET", "a"});
+    EXPECT_EQ(there.receives, 0);
+    waiting_clock::time += 1ns;
+    ask({"GET", "b"});
+    EXPECT_EQ(there.receives, 2) << "one reply, and then nothing";
+}
+
+TEST_F(Conversation, queuing_a_command_does_not_connect) {
+    const auto asked = ask({"PING"});
+    EXPECT_EQ(there.connects, 0);
+    ASSERT_TRUE(wait(asked));
+    there.answers[1] = "+nobody has asked\r\n";
+    waiting_clock::time += 10ms;
+    ask({"PING"});
+    EXPECT_FALSE(with->is_open());
+    EXPECT_EQ(there.connects, 1);
+}
+
+TEST_F(Conversation, logs_in_again_for_a_lock_if_scripts_were_forbidden) {
+    there.rights = "-NOPERM no scripts\r\n";
+    open();
+    there.rights = ":1\r\n";
+    const auto other = ask({"GET", "a"});
+    EXPECT_TRUE(ask({"SET", "a", "1"})->answer.is_error()) << "not at the cost of another command";
+    ASSERT_TRUE(wait(other));
+    EXPECT_EQ(there.streams, 1);
+    for (int i = 0; i < 2; ++i) {
+        const auto asked = ask({"SET", "a", "1"});
+        ASSERT_TRUE(wait(asked));
+        EXPECT_EQ(asked->answer, reply::status("OK"));
+        EXPECT_EQ(there.streams, 2);
+    }
+}
+
+TEST_F(Conversation, does_not_abandon_connecting_because_scripts_were_forbidden) {
+    there.rights = "-NOPERM no scripts\r\n";
+    open();
+    with->drop(talk::any_stream);
+    there.connecting = stream::progress::pending;
+    with->ready({});
+    ask({"SET", "a", "1"});
+    EXPECT_EQ(there.closes, 1);
+}
+
+// ---- connecting and logging in
+
+TEST_F(Conversation, connects_step_by_step_for_a_caller_that_cannot_wait) {
+    EXPECT_EQ(with->last_error(), "");
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(with->ready({}), readiness::later);
+    there.connecting = stream::progress::connected;
+    EXPECT_EQ(with->ready({}), readiness::later) << "it still has to log in";
+    EXPECT_EQ(with->ready({}), readiness::now);
+    EXPECT_EQ(time_taken_by([&] { EXPECT_EQ(with->ready(in(1s)), readiness::now); }), 0s);
+
+    there.is_closing = true;
+    there.connecting = stream::progress::failed;
+    waiting_clock::time += 10ms;
+    EXPECT_EQ(with->ready({}), readiness::no);
+}
+
+TEST_F(Conversation, each_attempt_to_connect_ends_at_the_connect_timeout) {
+    there.connecting = stream::progress::pending;
+    for (int attempt = 1; attempt <= 2; ++attempt) {
+        EXPECT_EQ(with->ready(in(600ms)), readiness::later);
+        EXPECT_EQ(time_taken_by([&] { EXPECT_EQ(with->ready(in(5s)), readiness::no); }), 400ms);
+        EXPECT_EQ(there.closes, attempt);
+    }
+}
+
+TEST_F(Conversation, the_login_has_a_time_limit_of_its_own) {
+    there.while_connecting = [] { waiting_clock::time += 600ms; };
+    there.is_silent = true;
+    EXPECT_EQ(time_taken_by([&] { expect_failure(ask({"PING"}), errc::unreachable, "no reply in time"); }), 1600ms);
+}
+
+TEST_F(Conversation, the_first_refusal_of_the_login_is_the_reply_to_waiting_commands) {
+    start_over({.password = "secret"});
+    there.answer = [](const argv&) { return "-WRONGPASS no\r\n"; };
+    there.client_answers["INFO"] = "-NOAUTH log in first\r\n";
+    const auto asked = ask({"PING"});
+    ASSERT_TRUE(wait(asked));
+    EXPECT_EQ(asked->answer, reply::error("WRONGPASS no"));
+    EXPECT_EQ(with->last_error(), "WRONGPASS no");
+    EXPECT_EQ(there.closes, 1);
+}
+
+TEST_F(Conversation, says_why_a_login_has_failed) {
+    there.client_answers["INFO"] = ":1\r\n";
+    expect_failure(ask({"PING"}), errc::protocol, "unexpected reply while logging in");
+    there.send_error = EPIPE;
+    expect_failure(ask({"PING"}), errc::unreachable, "sending: Broken pipe");
+}
+
+TEST_F(Conversation, giving_up_does_not_hide_why_there_is_no_connection) {
+    const auto early = ask({"PING"});
+    with->give_up(*early);
+    expect_failure(early, errc::unreachable, "not connected in time");
+
+    there.connecting = stream::progress::failed;
+    const auto failed = ask({"PING"});
+    EXPECT_TRUE(with->wait_until_sent(*failed, bell, in(1s))) << "there is nothing more to wait for";
+    with->give_up(*failed);
+    expect_failure(failed, errc::unreachable, "refused");
+    with->drop(talk::any_stream);
+    EXPECT_EQ(with->last_error(), "refused");
+}
+
+TEST_F(Conversation, each_wait_for_a_release_tries_to_connect_once) {
+    there.connecting = stream::progress::failed;
+    const auto release = ask_to_release();
+    EXPECT_FALSE(with->wait_until_sent(*release, bell, in(1s)));
+    EXPECT_EQ(there.connects, 1);
+    EXPECT_FALSE(wait(release));
+    EXPECT_EQ(there.connects, 2);
+    with->finish(in(1s));
+    EXPECT_EQ(there.connects, 3);
+}
+
+TEST_F(Conversation, releases_share_their_wait_for_a_connection) {
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(time_to_send(ask_to_release()), 100ms);
+    EXPECT_EQ(time_to_send(ask_to_release()), 0ms);
+    EXPECT_EQ(time_to_send(ask({"PING"})), 100ms);
+}
+
+TEST_F(Conversation, a_release_does_not_wait_within_five_connect_timeouts_of_a_failure) {
+    for (const auto& [ago, waits] : {std::pair{4999ms, 0ms}, {5000ms, 100ms}}) {
+        start_over();
+        there.connecting = stream::progress::failed;
+        with->ready({});
+        waiting_clock::time += ago;
+        there.connecting = stream::progress::pending;
+        EXPECT_EQ(time_to_send(ask_to_release()), waits);
+    }
+}
+
+TEST_F(Conversation, a_login_makes_it_forget_that_connecting_has_failed) {
+    there.connecting = stream::progress::failed;
+    with->ready({});
+    there.connecting = stream::progress::connected;
+    open();
+    with->drop(talk::any_stream);
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(time_to_send(ask_to_release()), 100ms);
+}
+
+TEST_F(Conversation, does_not_interrupt_a_stream_that_is_not_connected_yet) {
+    there.connecting = stream::progress::pending;
+    with->ready({});
+    with->drop(talk::any_stream);
+    EXPECT_EQ(there.interrupts, 0);
+    EXPECT_EQ(there.closes, 1);
+}
+
+TEST_F(Conversation, has_its_last_unix_connection_closed_unless_the_server_did_that) {
+    start_over({.path = "redis.sock"});
+    open();
+    for (const bool server_closes : {true, false}) {
+        there.is_silent = true;
+        there.is_closing = server_closes;
+        ASSERT_TRUE(wait(ask({"GET", "a"})));
+        there.is_silent = there.is_closing = false;
+        open();
+        EXPECT_EQ(there.client_commands["KILL"], server_closes ? 0 : 1);
+    }
+}
+
+// ---- sending and receiving
+
+TEST_F(Conversation, a_command_that_could_not_be_sent_goes_over_the_next_connection) {
+    open();
+    there.send_error = EPIPE;
+    const auto asked = ask({"GET", "a"});
+    EXPECT_EQ(with->last_error(), "sending: Broken pipe");
+    there.send_error = 0;
+    ASSERT_TRUE(wait(asked));
+    EXPECT_EQ(asked->answer, reply::status("OK"));
+    EXPECT_EQ(asked->stream, 2U);
+}
+
+TEST_F(Conversation, a_server_that_accepts_no_data_is_given_up_at_the_command_timeout) {
+    open();
+    there.send_error = ETIMEDOUT;
+    EXPECT_EQ(time_taken_by([&] { ask({"GET", "a"}, false, 100ms); }), 100ms);
+    EXPECT_TRUE(with->is_open()) << "only the caller's time is over";
+    EXPECT_EQ(time_taken_by([&] { ask({"GET", "b"}); }), 900ms);
+    EXPECT_FALSE(with->is_open());
+}
+
+TEST_F(Conversation, an_invalid_reply_ends_the_connection) {
+    there.answer = [](const argv&) { return "+OK\r\n+OK\r\n"; };
+    expect_failure(ask({"PING"}), errc::protocol, "unexpected data after the reply");
+    there.answer = [](const argv&) { return "HTTP/1.1 400\r\n"; };
+    expect_failure(ask({"PING"}), errc::protocol, "the reply is not RESP");
+    EXPECT_EQ(there.closes, 2);
+}
+
+TEST_F(Conversation, lack_of_memory_while_reading_ends_the_connection) {
+    open();
+    there.while_receiving = [] { throw std::bad_alloc{}; };
+    const auto asked = ask({"PING"});
+    ASSERT_TRUE(wait(asked));
+    EXPECT_EQ(asked->ec, errc::unknown_outcome);
+    EXPECT_FALSE(with->is_open());
+}
+
+TEST_F(Conversation, each_reply_gives_the_server_more_time_for_the_next) {
+    open();
+    ask({"GET", "a"});
+    there.answer = [](const argv&) { return ""; };
+    ask({"GET", "b"});
+    there.while_receiving = [] { waiting_clock::time += 600ms; };
+    EXPECT_EQ(time_taken_by([&] { with->finish(in(5s)); }), 1600ms);
+}
+
+TEST_F(Conversation, does_not_connect_without_a_command) {
+    with->go_on();
+    EXPECT_TRUE(with->finish(in(1s)));
+    EXPECT_EQ(with->take_lead(nullptr, bell), nullptr);
+    with->give_lead_back(nullptr, false);
+    with->leave_to_parent();
+    EXPECT_EQ(there.connects, 0);
+}
+
+TEST_F(Conversation, is_not_finished_while_a_command_older_than_50_ms_is_left) {
+    for (const auto connecting : {stream::progress::pending, stream::progress::connected}) {
+        start_over();
+        there.connecting = connecting;
+        there.answer = [](const argv&) { return ""; };
+        ask({"PING"});
+        EXPECT_TRUE(with->finish(in(50ms)));
+        EXPECT_FALSE(with->finish(in(1ns)));
+    }
+}
+
+TEST_F(Conversation, finishing_repeats_a_release_that_was_refused_more_than_100_ms_ago) {
+    open();
+    there.answer = [](const argv&) { return "-LOADING not yet\r\n"; };
+    ASSERT_TRUE(wait(ask_to_release()));
+    there.answer = [](const argv&) { return ":1\r\n"; };
+    waiting_clock::time += 100ms;
+    EXPECT_FALSE(with->finish(in(1s)));
+    waiting_clock::time += 1ns;
+    EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(with->finish(in(1s))); }), 0s);
+}
+
+/// Several threads, all played by one: the others take their steps while it is in the stream, or asleep.
+class ConversationOfThreads : public Conversation {
+protected:
+    /// Runs `check` for each call that may make its thread the leader, during the login and after it. The server is
+    /// silent, and another thread sleeps at `bell` until it has a reply.
+    void for_each_way_to_lead(const std::function<void(const std::function<void()>&)>& check) {
+        const auto own_bell = std::make_shared<sleeper<one_thread_clock>>();
+        talk::handle own;
+        const std::map<std::string, std::function<void()>> ways{
+            {"wait", [&] { with->wait(*own, own_bell, in(10ms)); }},
+            {"finish", [&] { with->finish(in(10ms)); }},
+            {"ready", [&] { with->ready(in(10ms)); }},
+            {"go_on", [&] { with->go_on(); }},
+            {"take_lead", [&] { with->give_lead_back(nullptr, with->take_lead(nullptr, own_bell) != nullptr); }},
+        };
+        for (const bool is_logged_in : {false, true}) {
+            for (const auto& [name, lead] : ways) {
+                SCOPED_TRACE(name + (is_logged_in ? " after the login" : " during the login"));
+                start_over();
+                with->ready({});
+                if (is_logged_in) {
+                    open();
+                }
+                there.is_silent = true;
+                own = ask({"GET", "a"});
+                ask({"GET", "b"})->bell = bell;
+                waiting_clock::time += 10ms;
+                check(lead);
+            }
+        }
+    }
+    /// Returns true if `action` wakes the thread that sleeps at `bell`.
+    bool rings(const std::function<void()>& action) {
+        has_rung();
+        action();
+        return has_rung();
+    }
+    void expect_no_lead(const std::function<void()>& lead) {
+        there.receives = 0;
+        EXPECT_FALSE(rings(lead)) << "the sleeper could not lead either";
+        EXPECT_EQ(there.receives, 0);
+        EXPECT_EQ(with->take_lead(nullptr, bell), nullptr);
+    }
+};
+
+TEST_F(ConversationOfThreads, a_leader_that_leaves_wakes_the_next) {
+    for_each_way_to_lead([&](const auto& lead) { EXPECT_TRUE(rings(lead)); });
+}
+
+TEST_F(ConversationOfThreads, only_one_thread_reads_at_a_time) {
+    for_each_way_to_lead([&](const auto& lead) {
+        there.while_receiving = [&] { expect_no_lead(lead); };
+        with->go_on();
+        EXPECT_FALSE(std::exchange(there.while_receiving, nullptr));
+    });
+}
+
+TEST_F(ConversationOfThreads, nobody_reads_from_a_dropped_connection) {
+    for_each_way_to_lead([&](const auto& lead) {
+        there.while_sending = [&] {
+            with->drop(talk::any_stream);
+            expect_no_lead(lead);
+        };
+        ask_to_release();
+        EXPECT_FALSE(std::exchange(there.while_sending, nullptr));
+    });
+}
+
+TEST_F(ConversationOfThreads, the_sender_also_sends_what_is_queued_meanwhile) {
+    open();
+    there.heard.clear();
+    there.while_sending = [&] {
+        EXPECT_TRUE(with->wait_until_sent(*ask({"GET", "b"}), bell, in(1s)));
+        EXPECT_TRUE(there.heard.empty());
+    };
+    ask({"GET", "a"});
+    ASSERT_EQ(there.heard.size(), 2U);
+    EXPECT_EQ(there.heard[1], (argv{"GET", "b"}));
+}
+
+TEST_F(ConversationOfThreads, the_sender_closes_a_dropped_connection_and_wakes_a_thread_to_connect) {
+    open();
+    there.while_sending = [&] {
+        ask({"GET", "b"})->bell = bell;
+        with->drop(talk::any_stream);
+        EXPECT_FALSE(with->is_open());
+        EXPECT_EQ(there.closes, 0);
+    };
+    ask({"GET", "a"});
+    EXPECT_EQ(there.closes, 1);
+    EXPECT_FALSE(there.has_heard({"GET", "b"}));
+    EXPECT_TRUE(has_rung());
+}
+
+TEST_F(ConversationOfThreads, the_leader_is_interrupted_and_closes_a_dropped_connection) {
+    open();
+    ASSERT_NE(with->take_lead(nullptr, bell), nullptr);
+    with->drop(talk::any_stream);
+    EXPECT_EQ(there.interrupts, 1);
+    EXPECT_EQ(there.closes, 0);
+    with->give_lead_back(nullptr, true);
+    EXPECT_EQ(there.closes, 1);
+}
+
+TEST_F(ConversationOfThreads, a_sleeper_wakes_for_its_reply_or_to_read_it_itself) {
+    open();
+    for (const bool leader_reads : {true, false}) {
+        ASSERT_NE(with->take_lead(nullptr, bell), nullptr);
+        one_thread_clock::while_sleeping = [&] {
+            with->give_lead_back(nullptr, true);
+            if (leader_reads) {
+                with->go_on();
+            }
+        };
+        EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(wait(ask({"PING"}))); }), 0s);
+    }
+}
+
+TEST_F(ConversationOfThreads, a_reply_only_wakes_a_thread_that_still_waits_for_it) {
+    open();
+    const auto wakes = [&](const std::function<void(talk::question_type&)>& step) {
+        const auto asked = ask({"PING"});
+        there.while_receiving = [&] { step(*asked); };
+        return rings([&] { with->go_on(); });
+    };
+    EXPECT_TRUE(wakes([&](auto& asked) { with->take_lead(&asked, bell); }));
+    EXPECT_FALSE(wakes([&](auto& asked) {
+        with->take_lead(&asked, bell);
+        with->give_lead_back(&asked, false);
+    }));
+    EXPECT_FALSE(wakes([&](auto& asked) { with->wait(asked, bell, in(10ms)); }));
+}
+
+TEST_F(ConversationOfThreads, a_thread_whose_release_has_failed_is_not_woken_to_lead) {
+    open();
+    const auto release = ask_to_release();
+    with->drop(talk::any_stream);
+    EXPECT_EQ(with->take_lead(release.get(), bell), nullptr);
+    with->give_lead_back(release.get(), false);
+    EXPECT_FALSE(has_rung());
+}
+
+TEST_F(ConversationOfThreads, a_release_waits_for_its_reply_if_another_thread_connects_at_the_second_attempt) {
+    there.connecting = stream::progress::pending;
+    with->ready({});
+    ASSERT_NE(with->take_lead(nullptr, bell), nullptr);
+    one_thread_clock::while_sleeping = [&] {
+        with->give_lead_back(nullptr, true);
+        for (const auto outcome : {stream::progress::failed, stream::progress::connected}) {
+            there.connecting = outcome;
+            with->ready({});
+        }
+    };
+    EXPECT_TRUE(wait(ask_to_release()));
+}
+
+TEST_F(ConversationOfThreads, a_forked_child_only_closes_a_stream_that_no_thread_was_using) {
+    open();
+    there.while_sending = there.while_receiving = [&] { with->leave_to_parent(); };
+    ASSERT_TRUE(wait(ask({"PING"})));
+    EXPECT_EQ(there.closes, 0);
+    with->leave_to_parent();
+    EXPECT_EQ(there.closes, 1);
+}
+
+/// An open connection to a master that sentinels name.
+class ConversationWithSentinels : public Conversation {
+protected:
+    ConversationWithSentinels() {
+        there.answer = [](const argv& words) { return words[0] == "ROLE" ? "*1\r\n$6\r\nmaster\r\n" : "+OK\r\n"; };
+        session to{{}, {}, std::make_shared<fake_source>(there)};
+        to.find_by(
+            [this](bool, lease_clock::time_point until, std::string& why, bool& is_refused) {
+                ++searches;
+                test::run_step(while_searching);
+                why = refusal;
+                is_refused = !refusal.empty();
+                if (!master) {
+                    waiting_clock::time = std::max(waiting_clock::time, until);
+                }
+                return master;
+            },
+            "mymaster");
+        with = std::make_unique<talk>(std::move(to));
+        open();
+    }
+    ~ConversationWithSentinels() override { with.reset(); }
+
+    bool searches_after(lease_clock::duration pause, lease_clock::duration time = 1s) {
+        waiting_clock::time += pause;
+        searches = 0;
+        with->masters(in(time));
+        return searches > 0;
+    }
+
+    std::optional<endpoint> master = endpoint{};
+    std::string refusal;
+    std::function<void()> while_searching;
+    int searches = 0;
+};
+
+TEST_F(ConversationWithSentinels, asks_for_the_master_twice_a_second) {
+    for (int i = 0; i < 2; ++i) {
+        EXPECT_FALSE(searches_after(499ms));
+        EXPECT_TRUE(searches_after(1ms));
+        EXPECT_TRUE(with->is_open());
+    }
+    EXPECT_FALSE(searches_after(1s, 0s)) << "the caller has no time";
+    with->drop(talk::any_stream);
+    EXPECT_FALSE(searches_after(1s)) << "connecting will ask anyway";
+}
+
+TEST_F(ConversationWithSentinels, silent_sentinels_cost_100_ms_in_ten_seconds) {
+    master.reset();
+    waiting_clock::time += 500ms;
+    EXPECT_EQ(time_taken_by([&] { with->masters(in(1s)); }), 100ms);
+    EXPECT_FALSE(searches_after(9899ms));
+    EXPECT_TRUE(searches_after(1ms));
+    EXPECT_TRUE(with->is_open());
+}
+
+TEST_F(ConversationWithSentinels, follows_the_master_to_another_host_or_port) {
+    master->host = "other";
+    waiting_clock::time += 500ms;
+    ASSERT_TRUE(wait(ask({"PING"})));
+    EXPECT_EQ(with->address(), "mymaster at other:6379");
+
+    const auto unanswered = ask({"PING"});
+    master->port = 7000;
+    waiting_clock::time += 500ms;
+    EXPECT_EQ(with->masters(in(1s)), 2U);
+    expect_failure(unanswered, errc::unknown_outcome, "there is another master");
+    open();
+    EXPECT_EQ(with->address(), "mymaster at other:7000");
+}
+
+TEST_F(ConversationWithSentinels, ignores_their_answer_if_the_connection_has_ended_meanwhile) {
+    for (const bool connects_again : {true, false}) {
+        ++master->port;
+        while_searching = [&] {
+            with->drop(talk::any_stream);
+            if (connects_again) {
+                open();
+            }
+        };
+        EXPECT_TRUE(searches_after(500ms));
+        EXPECT_EQ(with->is_open(), connects_again);
+        EXPECT_NE(with->last_error(), "there is another master");
+    }
+}
+
+TEST_F(ConversationWithSentinels, their_refusal_is_the_reply_to_waiting_commands) {
+    with->drop(talk::any_stream);
+    master.reset();
+    refusal = "WRONGPASS no";
+    const auto asked = ask({"PING"});
+    ASSERT_TRUE(wait(asked));
+    EXPECT_EQ(asked->answer, reply::error(refusal));
 }
 
 } // namespace

@@ -12,6 +12,7 @@
 #include <cerrno>
 #include <chrono>
 #include <cstddef>
+#include <cstdlib>
 #include <functional>
 #include <map>
 #include <memory>
@@ -30,6 +31,49 @@ struct waiting_clock : lease_clock {
     static inline time_point time{std::chrono::hours{1}};
 };
 
+/// Returns how long `action` takes on the waiting_clock.
+inline lease_clock::duration time_taken_by(const std::function<void()>& action) {
+    const auto begun = waiting_clock::now();
+    action();
+    return waiting_clock::now() - begun;
+}
+
+/// Runs what another thread does at this point, if the test has set such a step. Each step runs once.
+inline void run_step(std::function<void()>& step) {
+    if (step) {
+        std::exchange(step, nullptr)();
+    }
+}
+
+/// A waiting_clock that also moves when somebody waits for another thread. For tests that play all threads in one.
+struct one_thread_clock : waiting_clock {
+    static inline std::function<void()> while_sleeping{}; // see run_step()
+
+    class monitor {
+    public:
+        void lock() noexcept {
+            if (std::exchange(is_locked_, true)) {
+                std::abort(); // a deadlock
+            }
+        }
+        void unlock() noexcept { is_locked_ = false; }
+        void notify_all() noexcept { is_notified_ = true; }
+        void wait_until(time_point wake) {
+            is_notified_ = false;
+            unlock();
+            run_step(while_sleeping);
+            lock();
+            if (!is_notified_) {
+                time = std::max(time, wake);
+            }
+        }
+
+    private:
+        bool is_locked_ = false;
+        bool is_notified_ = false;
+    };
+};
+
 /// A server that answers as soon as it is asked. An empty answer stands for silence.
 struct fake_server {
     std::function<std::string(const resp::argv&)> answer = [](const resp::argv&) { return "+OK\r\n"; };
@@ -42,14 +86,36 @@ struct fake_server {
     int streams = 0;
     std::map<int, std::string> answers{}; // by stream, not received yet
 
+    stream::progress connecting = stream::progress::connected; // `failed` takes no time, unlike with `is_down`
+    int send_error = 0;                                        // what every send() fails with
+    std::map<std::string, std::string> client_answers{};       // by subcommand of CLIENT, instead of carrying it out
+    std::map<std::string, int> client_commands{};              // how often it has heard each subcommand
+
+    // See run_step().
+    std::function<void()> while_connecting{};
+    std::function<void()> while_sending{};
+    std::function<void()> while_receiving{};
+
+    // Calls of the streams' members.
+    int connects = 0;
+    int receives = 0;
+    int interrupts = 0;
+    int closes = 0;
+    std::size_t watched = 0; // number of streams in the last wait_any()
+
     bool has_heard(const resp::argv& words) const { return std::ranges::count(heard, words) > 0; }
 
     void hear(int stream, const resp::argv& words) {
+        if (words[0] == "CLIENT") {
+            ++client_commands[words[1]];
+        }
         if (words[0] == "EVAL" && words[1].starts_with("#!lua")) {
             answers[stream] += rights;
         } else if (words[0] != "CLIENT") {
             heard.push_back(words);
             answers[stream] += answer(words);
+        } else if (client_answers.contains(words[1])) {
+            answers[stream] += client_answers[words[1]];
         } else if (words[1] == "INFO" || words[1] == "LIST") {
             const auto who = words[1] == "INFO" ? std::to_string(stream) : words[3];
             answers[stream] += resp::encode(reply::string("id=" + who + " addr=a:" + who + " laddr=b:1"));
@@ -68,6 +134,17 @@ public:
         : to_{to} {}
 
     progress connect(const endpoint& /*to*/, time_point until, std::string& why) override {
+        ++to_.connects;
+        run_step(to_.while_connecting);
+        if (to_.connecting == progress::failed) {
+            why = "refused";
+            return progress::failed;
+        }
+        if (to_.connecting == progress::pending) {
+            why = "still connecting";
+            waiting_clock::time = std::max(waiting_clock::time, until);
+            return progress::pending;
+        }
         if (to_.is_down) {
             why = "nobody is there";
             waiting_clock::time = std::max(waiting_clock::time, until);
@@ -76,11 +153,21 @@ public:
         number_ = ++to_.streams;
         return progress::connected;
     }
+    void interrupt() noexcept override { ++to_.interrupts; }
     void close() noexcept override {
+        ++to_.closes;
         sent_.clear();
         number_ = 0;
     }
-    std::size_t send(std::string_view octets, time_point /*until*/, int& /*error*/) override {
+    std::size_t send(std::string_view octets, time_point until, int& error) override {
+        run_step(to_.while_sending);
+        if (to_.send_error != 0) {
+            error = to_.send_error;
+            if (error == ETIMEDOUT) {
+                waiting_clock::time = std::max(waiting_clock::time, until);
+            }
+            return 0;
+        }
         sent_ += octets;
         while (const auto next = resp::read_command(sent_)) {
             to_.hear(number_, next->words);
@@ -89,6 +176,8 @@ public:
         return octets.size();
     }
     std::size_t receive(std::span<char> into, time_point until, int& error) override {
+        ++to_.receives;
+        run_step(to_.while_receiving);
         auto& answers = to_.answers[number_];
         const auto count = to_.is_silent ? 0 : std::min(answers.size(), into.size());
         std::copy_n(answers.begin(), count, into.begin());
@@ -111,7 +200,8 @@ public:
     explicit fake_source(fake_server& to)
         : to_{to} {}
     std::unique_ptr<stream> make() const override { return std::make_unique<fake_stream>(to_); }
-    void wait_any(std::span<stream* const> /*which*/, time_point until) const override {
+    void wait_any(std::span<stream* const> which, time_point until) const override {
+        to_.watched = which.size();
         waiting_clock::time = std::max(waiting_clock::time, until);
     }
     time_point now() const override { return waiting_clock::now(); }

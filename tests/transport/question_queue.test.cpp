@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: MIT
 #include <distlock/transport/question_queue.hpp>
 
+#include "support/allocations.hpp"
+
 #include <gtest/gtest.h>
 
 #include <array>
@@ -30,9 +32,9 @@ protected:
 
     using handle = std::shared_ptr<question<set_clock>>;
 
-    handle ask(std::initializer_list<std::string_view> argv, bool is_release = false) {
+    handle ask(std::initializer_list<std::string_view> words, bool is_release = false) {
         auto made = std::make_shared<question<set_clock>>();
-        made->write({argv.begin(), argv.size()}, 1s);
+        made->write({words.begin(), words.size()}, 1s);
         made->is_release = is_release;
         all.add(made);
         return made;
@@ -219,6 +221,140 @@ TEST_F(QuestionQueue, nonsense_is_the_oldest_questions_and_the_others_have_no_an
     all.lose_stream(errc::protocol, why);
     EXPECT_EQ(first->ec, errc::protocol);
     EXPECT_EQ(second->ec, errc::unknown_outcome);
+}
+
+TEST_F(QuestionQueue, any_other_error_is_that_of_all_questions) {
+    ask({"GET", "a"});
+    const auto second = ask({"GET", "b"});
+    send();
+    all.lose_stream(errc::unreachable, why);
+    EXPECT_EQ(second->ec, errc::unreachable);
+}
+
+TEST_F(QuestionQueue, commands_that_the_server_has_not_seen_keep_their_order) {
+    ask({"A"});
+    ask({"B"});
+    send(0);
+    ask({"C"});
+    EXPECT_FALSE(all.lose_stream(errc::unknown_outcome, why));
+    EXPECT_EQ(send(), "*1\r\n$1\r\nA\r\n*1\r\n$1\r\nB\r\n*1\r\n$1\r\nC\r\n");
+}
+
+TEST_F(QuestionQueue, a_failed_attempt_to_connect_counts_for_the_commands_of_its_first_50_ms) {
+    const auto asked = ask({"PING"});
+    all.refuse_unsent({}, errc::unreachable, why, set_clock::now() - 50ms);
+    EXPECT_FALSE(asked->is_settled());
+    all.refuse_unsent({}, errc::unreachable, why, set_clock::now() - 49ms);
+    EXPECT_TRUE(asked->is_settled());
+}
+
+TEST_F(QuestionQueue, a_release_during_the_login_is_only_repeated_if_it_found_no_lock) {
+    const auto given_back = release();
+    all.note_gone(all.next_octets(1, true, {}).size());
+    EXPECT_TRUE(hear(reply::integer(0)));
+    EXPECT_FALSE(given_back->is_sent());
+    all.note_gone(all.next_octets(2, true, {}).size());
+    EXPECT_TRUE(hear(reply::integer(1)));
+    EXPECT_TRUE(given_back->is_free());
+}
+
+TEST_F(QuestionQueue, an_error_is_final_for_other_commands_and_for_a_key_that_is_no_lock) {
+    const auto asked = ask({"GET", "a"});
+    const auto given_back = release();
+    send();
+    EXPECT_TRUE(hear(reply::error("LOADING not yet"), false));
+    EXPECT_TRUE(asked->is_free());
+    EXPECT_TRUE(hear(reply::error("WRONGTYPE a list")));
+    EXPECT_TRUE(given_back->is_free());
+}
+
+TEST_F(QuestionQueue, a_refused_release_goes_over_the_next_stream_however_old_it_is) {
+    release();
+    set_clock::time += 1h;
+    const auto octets = send();
+    EXPECT_TRUE(hear(reply::error("LOADING not yet")));
+    break_stream();
+    EXPECT_EQ(send(), octets);
+}
+
+TEST_F(QuestionQueue, a_command_fails_alone_if_there_is_no_memory_to_send_it) {
+    if (!test::allocations_are_ours) {
+        GTEST_SKIP() << "the sanitizer has its own operator new";
+    }
+    const auto large = ask({"GET", std::string(100, 'k')});
+    ask({"PING"});
+    {
+        const test::failing_allocation first{1};
+        all.next_octets(1, false, {});
+    }
+    EXPECT_EQ(large->ec, errc::unreachable);
+    EXPECT_EQ(send(), "*1\r\n$4\r\nPING\r\n");
+}
+
+TEST_F(QuestionQueue, a_question_that_is_used_again_keeps_nothing_of_its_last_command) {
+    const auto asked = release();
+    send();
+    break_stream();
+    send();
+    hear(reply::integer(1));
+    ASSERT_TRUE(asked->is_free());
+    asked->write(std::array<std::string_view, 1>{"PING"}, 1s);
+    EXPECT_FALSE(asked->is_release);
+    EXPECT_FALSE(asked->is_sent());
+    EXPECT_FALSE(asked->is_settled());
+    EXPECT_FALSE(asked->ec);
+    EXPECT_FALSE(asked->reason);
+    EXPECT_EQ(asked->stream, 0U);
+}
+
+TEST_F(QuestionQueueOfASet, only_releases_are_kept_and_for_five_seconds_from_their_reply) {
+    const auto asked = ask({"PING"});
+    const auto given_back = release();
+    send();
+    set_clock::time += 500ms;
+    hear(reply::status("PONG"), false);
+    hear(reply::integer(1));
+    EXPECT_TRUE(asked->is_free());
+    EXPECT_FALSE(given_back->is_sent()) << "to the next master";
+    set_clock::time += 5s;
+    ask({"PING"});
+    EXPECT_FALSE(given_back->is_free());
+    set_clock::time += 1ns;
+    ask({"PING"});
+    EXPECT_TRUE(given_back->is_free());
+}
+
+TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {
+    const auto carry_out = [&](handle asked) {
+        send();
+        hear(reply::integer(1));
+        return asked;
+    };
+    const auto first = carry_out(release());
+    break_stream();
+    carry_out(first); // it still counts as one
+    const auto second = carry_out(release());
+    for (int i = 1; i < 10'000; ++i) {
+        carry_out(ask({"DEL"}, true));
+    }
+    ask({"PING"});
+    EXPECT_TRUE(first->is_free());
+    EXPECT_FALSE(second->is_free());
+}
+
+// Otherwise each question would destroy the next, and a long chain would overflow the stack.
+TEST(QuestionChain, unlinks_its_questions_when_it_is_overwritten_or_destroyed) {
+    const auto first = std::make_shared<question<set_clock>>();
+    const auto second = std::make_shared<question<set_clock>>();
+    {
+        chain<question<set_clock>> some;
+        some.push_back(first);
+        some = {};
+        ASSERT_TRUE(some.empty());
+        some.push_back(first);
+        some.push_back(second);
+    }
+    EXPECT_EQ(second.use_count(), 1);
 }
 
 } // namespace

@@ -6,11 +6,13 @@
 #include <gtest/gtest.h>
 
 #include <chrono>
+#include <cstddef>
 #include <memory>
 #include <optional>
 #include <stdexcept>
 #include <string>
 #include <system_error>
+#include <tuple>
 #include <vector>
 
 namespace distlock::detail {
@@ -156,6 +158,141 @@ TEST_F(Session, a_login_that_is_answered_twice_is_noticed_at_the_next_answer) {
     EXPECT_FALSE(at.is_logged_in());
     EXPECT_FALSE(hear(at, self));
     EXPECT_EQ(ec, errc::protocol) << "else each later answer would be taken for the one to the next command";
+}
+
+TEST_F(Session, tells_refusals_from_harmless_errors_and_from_nonsense) {
+    enum step : std::size_t { auth, info, kill, scripts };
+    const std::vector usual{okay, self, reply::integer(1)};
+    for (const auto& [at, answer, verdict] : {
+             std::tuple{auth, reply::integer(1), "nonsense"},
+             {info, reply::error("ERR max number of clients reached"), "refusal"},
+             {info, reply::error("DENIED Redis is running in protected mode"), "refusal"},
+             {info, reply::error("NOAUTH Authentication required."), "refusal"},
+             {info, reply::error("NOPERM no"), "harmless"},
+             {info, reply::status("DENIED"), "nonsense"},
+             {kill, reply::error("NOPERM no"), "harmless"},
+             {kill, okay, "nonsense"},
+             {scripts, reply::error("ERR Error compiling script"), "harmless"},
+             {scripts, reply::string("NOPERM no"), "nonsense"},
+         }) {
+        SCOPED_TRACE(std::to_string(at) + ": " + test::resp::encode(answer));
+        session to{{.password = "secret"}, {}, nullptr};
+        login(to);
+        hear(to, okay);
+        hear(to, self);
+        to.leave_behind(false);
+        login(to);
+        for (std::size_t i = 0; i < at; ++i) {
+            hear(to, usual[i]);
+        }
+        const auto refusal = hear(to, answer);
+        EXPECT_STREQ(refusal ? "refusal" : ec ? "nonsense" : "harmless", verdict);
+        EXPECT_EQ(to.no_scripts(), "");
+    }
+}
+
+TEST_F(Session, the_longest_login_has_six_commands) {
+    session to{{.password = "secret", .database = 3}, {}, nullptr};
+    to.find_by([](bool, auto, std::string&, bool&) { return std::optional{endpoint{}}; }, "mymaster");
+    const auto log_in_until_identified = [&] {
+        const auto count = login(to).size();
+        for (const auto& answer : {okay, okay, reply::array({reply::string("master")}), self}) {
+            hear(to, answer);
+        }
+        return count;
+    };
+    log_in_until_identified();
+    to.leave_behind(false);
+    EXPECT_EQ(log_in_until_identified(), 6U);
+    hear(to, reply::integer(1));
+    hear(to, reply::integer(1));
+    EXPECT_TRUE(to.is_logged_in());
+}
+
+TEST_F(Session, a_login_forgets_what_the_last_one_found_out) {
+    session to{{}, {}, nullptr};
+    login(to);
+    hear(to, self);
+    hear(to, reply::error("NOPERM no scripts"));
+    login(to);
+    EXPECT_FALSE(to.self().is_known());
+    EXPECT_EQ(to.no_scripts(), "");
+}
+
+TEST_F(Session, only_takes_the_end_of_a_unix_connection_for_proof_that_the_server_has_closed_it) {
+    for (const auto& [path, has_ended, kills] :
+         {std::tuple{"", true, true}, {"redis.sock", false, true}, {"redis.sock", true, false}}) {
+        session to{{.path = path}, {}, nullptr};
+        login(to);
+        hear(to, self);
+        to.leave_behind(has_ended);
+        EXPECT_FALSE(to.self().is_known());
+        EXPECT_EQ(login(to)[1][1] == "KILL", kills) << path << ' ' << has_ended;
+    }
+}
+
+TEST_F(Session, a_copy_may_skip_the_check_for_scripts_or_have_another_limit) {
+    auto copy = session{{}, {}, nullptr}.without_scripts().with(3);
+    EXPECT_EQ(login(copy).size(), 1U);
+    EXPECT_EQ(copy.options().connections, 3U);
+}
+
+TEST_F(Session, gets_no_credentials_before_it_is_connected) {
+    session to{{}, {.credentials = []() -> credentials { throw std::runtime_error{"too early"}; }}, nullptr};
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(connect(to), stream::progress::pending);
+}
+
+/// A session with a master that sentinels name.
+class SessionWithSentinels : public Session {
+protected:
+    SessionWithSentinels() {
+        to.find_by(
+            [this](bool wrong, auto, std::string&, bool& is_refused) {
+                was_wrong.push_back(wrong);
+                if (they_refuse) {
+                    is_refused = true;
+                }
+                return they_refuse ? std::nullopt : std::optional{endpoint{}};
+            },
+            "mymaster");
+    }
+
+    session to{{}, {}, nullptr};
+    bool they_refuse = false;
+    std::vector<bool> was_wrong; // for each search
+};
+
+TEST_F(SessionWithSentinels, keeps_half_of_the_time_for_the_next_address) {
+    EXPECT_EQ(to.patience(1h), 1s);
+    EXPECT_EQ(to.patience(800ms), 400ms);
+    EXPECT_EQ(to.patience(0s), 250ms);
+    EXPECT_EQ(session({}, {}, nullptr).patience(800ms), 1s) << "a single server has no next address";
+}
+
+TEST_F(SessionWithSentinels, searches_once_for_each_attempt_and_says_if_the_last_one_failed) {
+    for (const auto step : {stream::progress::pending, stream::progress::failed, stream::progress::connected}) {
+        there.connecting = step;
+        EXPECT_EQ(connect(to), step);
+    }
+    EXPECT_TRUE(to.find_again({}));
+    EXPECT_EQ(was_wrong, (std::vector{false, true, false}));
+}
+
+TEST_F(SessionWithSentinels, a_refused_search_has_no_effect_on_the_next) {
+    for (const bool refuse : {true, false}) {
+        they_refuse = refuse;
+        connect(to);
+        EXPECT_EQ(to.is_refused(), refuse);
+    }
+    EXPECT_EQ(was_wrong, (std::vector{false, false}));
+}
+
+TEST_F(SessionWithSentinels, does_not_use_a_server_that_does_not_say_its_role) {
+    login(to);
+    EXPECT_FALSE(hear(to, reply::error("NOPERM no")));
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_EQ(why, "127.0.0.1:6379: NOPERM no");
 }
 
 } // namespace
