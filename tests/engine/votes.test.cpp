@@ -110,5 +110,89 @@ TEST_F(Votes, are_explained_master_by_master) {
               "3 could not be asked: not connected in time; 4 has not answered within 50 ms");
 }
 
+TEST_F(Votes, that_are_missing_are_explained_with_their_reasons) {
+    votes two{2};
+    two.all[0].become(state::not_sent, "no route");
+    two.all[1].become(state::no_answer, "reset");
+    EXPECT_EQ(two.table(50ms, [](std::size_t i) { return std::to_string(i); }),
+              "0 of 2 agree, 2 are needed: 0 could not be asked: no route; 1 has not answered within 50 ms: reset");
+}
+
+TEST_F(Votes, about_different_holders_are_decided_when_nobody_is_left_to_answer) {
+    EXPECT_TRUE(of({yes(held_by("a")), yes(held_by("b")), silent()}).is_decided(holder, 0));
+}
+
+TEST_F(Votes, that_name_no_holder_do_not_agree_on_one) {
+    EXPECT_FALSE(of({yes(), yes(), asked()}).is_decided(holder, 1));
+}
+
+TEST_F(Votes, ignore_answers_that_are_left_from_an_earlier_round) {
+    EXPECT_FALSE(of({yes(), no(reply::integer(-7)), {state::asked, reply::integer(-7)}}).is_held());
+    EXPECT_FALSE(of({yes(held_by("a")), yes(held_by("b")), {state::asked, held_by("a")}}).is_decided(holder, 1));
+    EXPECT_EQ(merged(acquire, of({{state::asked, reply::integer(9)}, yes(), yes()})), reply::status("OK"));
+}
+
+TEST_F(Votes, against_are_a_result_only_if_most_have_answered) {
+    EXPECT_EQ(merged(holder, of({no(), no(), silent()})), reply::nil());
+    EXPECT_FALSE(ec);
+    merged(acquire, of({no(), silent(), silent()}));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Votes, are_a_refusal_only_if_it_rules_out_a_majority) {
+    EXPECT_TRUE(merged(acquire, of({no(), refused(), silent()})).is_error());
+    EXPECT_TRUE(merged(holder, of({yes(held_by("a")), refused(), refused()})).is_error());
+    EXPECT_FALSE(ec);
+    merged(acquire, of({yes(), refused(), silent()}));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Votes, on_an_extension_are_a_refusal_only_if_no_master_has_carried_it_out) {
+    protocol::command extension;
+    protocol::redlock{}.extend(extension, "k", "token", 1s);
+    EXPECT_TRUE(merged(extension, of({refused(), refused(), refused()})).is_error());
+    merged(extension, of({yes(reply::integer(1)), refused(), refused()}));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Votes, on_a_release_need_most_answers_if_a_silent_master_may_hold_the_lock) {
+    auto three = of({yes(reply::integer(1)), no(reply::integer(0)), silent()});
+    three.all[2].may_hold = true;
+    EXPECT_EQ(merged(release, three), reply::integer(1));
+    three.all[1].become(state::no_answer);
+    merged(release, three);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Votes, on_a_release_need_one_answer_if_no_silent_master_may_hold_the_lock) {
+    EXPECT_EQ(merged(release, of({yes(reply::integer(1)), silent(), silent()})), reply::integer(1));
+    EXPECT_EQ(merged(release, of({no(reply::integer(0)), silent(), silent()})), reply::integer(0));
+    merged(release, of({silent(), silent(), silent()}));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Votes, of_arrays_are_the_largest_number_at_each_place) {
+    const auto one = reply::integer(1), two = reply::integer(2);
+    EXPECT_EQ(merged(acquire, of({yes(reply::array({one, two})), yes(reply::array({two, one, two}))})),
+              reply::array({two, two}));
+}
+
+TEST_F(Votes, of_different_kinds_are_the_first_one) {
+    const auto text = reply::string("a"), number = reply::integer(5);
+    for (const auto& [first, second] : {std::pair{text, number},
+                                        {text, reply::array({number})},
+                                        {reply::array({text, reply::integer(-1)}), reply::array({number, text})}}) {
+        EXPECT_EQ(merged(acquire, of({yes(first), yes(second)})), first);
+        EXPECT_EQ(merged(acquire, of({yes(second), yes(first)})), second);
+    }
+}
+
+TEST_F(Votes, against_are_the_first_one_unless_a_later_one_is_a_worse_loss) {
+    for (const auto& [first, second] : {std::pair{-1, 0}, {-7, -8}}) {
+        EXPECT_EQ(merged(acquire, of({no(reply::integer(first)), no(reply::integer(second))})), reply::integer(first));
+    }
+    EXPECT_EQ(merged(release, of({no(reply::integer(0)), no()})), reply::integer(0));
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -1,0 +1,261 @@
+// SPDX-License-Identifier: MIT
+#include "distlock/engine/ballot.hpp"
+
+#include "engine/fake_master.hpp"
+
+#include <gtest/gtest.h>
+
+#include <array>
+#include <chrono>
+#include <optional>
+#include <stop_token>
+#include <string>
+#include <system_error>
+#include <vector>
+
+namespace distlock::test {
+namespace {
+
+using namespace std::chrono_literals;
+
+class Ballot : public masters_test {
+protected:
+    using ballot_type = detail::ballot<fake_master, manual_clock>;
+
+    /// Runs a round, and returns how long it took.
+    lease_clock::duration time_for(protocol::command& command, lease_clock::duration limit = 10s) {
+        const auto begun = manual_clock::now();
+        answer = ballot->ask(command, begun + limit, ec);
+        return manual_clock::now() - begun;
+    }
+    void two_answer(const reply& both, lease_clock::duration delay = {}) {
+        a.answers(both, delay);
+        b.answers(both, delay);
+    }
+    void request_stop() {
+        source.request_stop();
+        ballot->obey(&stop);
+    }
+
+    fake_master a, b, c;
+    const std::array<fake_master*, 3> masters{&a, &b, &c};
+    std::stop_source source;
+    const std::stop_token stop = source.get_token();
+    std::optional<ballot_type> ballot{std::in_place, masters, patience};
+    reply answer;
+    std::error_code ec = errc::refused; // each round has to clear it
+};
+
+TEST_F(Ballot, asks_all_masters_and_ends_when_most_agree) {
+    a.answers(ok, 10ms);
+    b.answers(ok, 30ms);
+    EXPECT_EQ(time_for(acquire), 30ms);
+    EXPECT_EQ(answer, ok);
+    EXPECT_FALSE(ec);
+    EXPECT_EQ(ballot->last_error(), "");
+    EXPECT_EQ(c.commands, a.commands);
+    EXPECT_EQ(fake_master::waited_for, 2U) << "only those that have not answered";
+}
+
+TEST_F(Ballot, gives_up_on_silent_masters_after_its_patience) {
+    a.answers(ok);
+    b.is_down = true;
+    EXPECT_EQ(time_for(acquire), patience);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(ballot->last_error(), "1 of 3 agree, 2 are needed: a master agrees; a master could not be asked: broken; "
+                                    "a master has not answered within 100 ms");
+}
+
+TEST_F(Ballot, ends_at_the_deadline) {
+    c.connects_in(1h);
+    EXPECT_EQ(time_for(acquire, 40ms), 40ms);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Ballot, fails_at_once_while_all_masters_are_down) {
+    a.is_down = b.is_down = c.is_down = true;
+    EXPECT_EQ(time_for(acquire), 0ms);
+    EXPECT_EQ(ec, errc::unreachable);
+    a.is_down = b.is_down = false;
+    two_answer(ok);
+    time_for(acquire);
+    EXPECT_FALSE(ec);
+}
+
+TEST_F(Ballot, keeps_its_result_while_the_caller_goes_on_with_other_ballots) {
+    two_answer(ok);
+    ballot->begin(acquire, manual_clock::now() + 1s);
+    EXPECT_TRUE(ballot->go_on());
+    EXPECT_TRUE(ballot->go_on());
+    EXPECT_EQ(ballot->result(ec), ok);
+}
+
+TEST_F(Ballot, gives_a_master_its_whole_patience_after_it_has_connected) {
+    a.answers(ok);
+    c.answers(ok, 90ms).connects_in(500ms);
+    EXPECT_EQ(time_for(acquire), 590ms);
+    EXPECT_EQ(answer, ok);
+}
+
+TEST_F(Ballot, waits_a_second_for_connections_that_it_needs_but_only_once) {
+    a.is_down = b.is_down = true;
+    c.connects_in(1h);
+    EXPECT_EQ(time_for(acquire), 1s + 5ms);
+    EXPECT_EQ(time_for(acquire), patience);
+}
+
+TEST_F(Ballot, does_not_keep_split_votes_beyond_its_patience_for_a_master_that_connects) {
+    a.answers(ok);
+    b.answers(busy);
+    c.connects_in(1h);
+    ballot->begin(acquire, manual_clock::now() + 10s);
+    while (!ballot->go_on()) {
+        manual_clock::advance(1ms);
+    }
+    EXPECT_EQ(manual_clock::elapsed(), patience + 5ms);
+}
+
+TEST_F(Ballot, waits_for_a_connection_that_can_save_an_extension) {
+    a.answers(done);
+    b.answers(not_ours);
+    c.answers(done, 10ms).connects_in(500ms);
+    EXPECT_EQ(time_for(extension), 510ms);
+    EXPECT_EQ(answer, done);
+}
+
+TEST_F(Ballot, that_is_decided_still_asks_a_master_that_connects_within_a_moment) {
+    two_answer(ok);
+    c.connects_in(3ms);
+    EXPECT_EQ(time_for(acquire), 3ms);
+    EXPECT_EQ(c.sent(), 1U);
+}
+
+TEST_F(Ballot, gives_that_moment_only_once_to_a_master_that_stays_away) {
+    c.connects_in(1h);
+    two_answer(ok);
+    EXPECT_EQ(time_for(acquire), 5ms);
+    two_answer(done);
+    EXPECT_EQ(time_for(release), 0ms);
+}
+
+TEST_F(Ballot, gives_that_moment_again_to_release_a_lock_that_the_master_may_hold) {
+    two_answer(ok);
+    time_for(acquire);
+    c.connects_in(1h);
+    for (const auto expected : {5ms, 0ms}) {
+        two_answer(busy);
+        EXPECT_EQ(time_for(acquire), expected);
+    }
+    two_answer(done);
+    EXPECT_EQ(time_for(release), 5ms);
+}
+
+TEST_F(Ballot, on_a_release_needs_one_answer_if_the_other_masters_cannot_hold_the_lock) {
+    a.answers(done).connects_in(300ms);
+    b.connects_in(1h);
+    c.connects_in(1h);
+    EXPECT_EQ(time_for(release), 305ms);
+    EXPECT_EQ(answer, done);
+}
+
+TEST_F(Ballot, on_a_release_waits_for_connections_to_masters_that_may_hold_the_lock) {
+    two_answer(ok);
+    time_for(acquire);
+    a.answers(done);
+    b.connects_in(1h);
+    c.connects_in(1h);
+    EXPECT_EQ(time_for(release, 700ms), 700ms);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Ballot, tells_what_a_failed_acquire_has_left_behind) {
+    const auto held = reply::integer(-7);
+    const struct {
+        const char* what;
+        protocol::command* command;
+        std::array<std::optional<reply>, 3> answers;
+        bool left_parts, is_split;
+    } cases[]{
+        {"granted", &acquire, {ok, ok, busy}, false, false},
+        {"nobody has a quorum", &acquire, {ok, held, busy}, true, true},
+        {"another owner has a quorum", &acquire, {ok, held, held}, true, false},
+        {"a reply is lost", &acquire, {std::nullopt, busy, busy}, true, false},
+        {"no vote", &acquire, {busy, busy, busy}, false, false},
+        {"no acquire", &release, {done, no_key, not_ours}, false, false},
+    };
+    for (const auto& each : cases) {
+        for (std::size_t i = 0; i < masters.size(); ++i) {
+            masters[i]->answers(each.answers[i]);
+        }
+        time_for(*each.command);
+        EXPECT_EQ(ballot->left_parts(), each.left_parts) << each.what;
+        EXPECT_EQ(ballot->is_split(), each.is_split) << each.what;
+    }
+}
+
+TEST_F(Ballot, restores_a_lost_key_for_twice_its_patience_and_then_extends_it) {
+    two_answer(done);
+    c.answers(no_key, 10ms).answers(restored, 10ms).answers(done, 10ms);
+    EXPECT_EQ(time_for(extension), 30ms);
+    EXPECT_EQ(answer, done);
+    ASSERT_EQ(c.sent(), 3U);
+    EXPECT_EQ(c.commands[1], (std::vector<std::string>{"EVAL", std::string{protocol::redlock::rejoin_script.text}, "1",
+                                                       "k", "token", "10000", "200"}));
+}
+
+TEST_F(Ballot, stops_restoring_at_the_deadline) {
+    two_answer(done);
+    c.answers(no_key);
+    EXPECT_EQ(time_for(extension, 40ms), 40ms);
+    EXPECT_EQ(answer, done);
+}
+
+TEST_F(Ballot, restores_nothing_without_a_majority) {
+    two_answer(no_key);
+    c.answers(done);
+    time_for(extension);
+    EXPECT_EQ(answer, no_key);
+    EXPECT_EQ(a.sent(), 1U);
+}
+
+TEST_F(Ballot, on_an_acquire_ends_at_once_when_a_stop_is_requested) {
+    ballot->obey(&stop);
+    two_answer(busy, 20ms);
+    EXPECT_EQ(time_for(acquire), 20ms);
+    request_stop();
+    EXPECT_EQ(time_for(acquire), 0ms);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Ballot, on_a_release_takes_twice_the_time_of_the_last_answered_round_despite_a_stop) {
+    ballot.emplace(masters, 1s);
+    two_answer(ok, 80ms);
+    time_for(acquire);
+    request_stop();
+    EXPECT_EQ(time_for(release), 160ms);
+    EXPECT_EQ(time_for(release), 160ms);
+}
+
+TEST_F(Ballot, on_a_release_takes_300_ms_despite_a_stop_if_no_round_was_answered_yet) {
+    ballot.emplace(masters, 1s);
+    request_stop();
+    EXPECT_EQ(time_for(release), 300ms);
+}
+
+TEST_F(Ballot, hands_over_a_release_without_waiting) {
+    ballot->hand_over(release);
+    EXPECT_EQ(manual_clock::elapsed(), 0ms);
+    for (const auto* const each : masters) {
+        EXPECT_EQ(each->sent(), 1U);
+    }
+}
+
+TEST_F(Ballot, drops_all_connections) {
+    ballot->drop();
+    for (const auto* const each : masters) {
+        EXPECT_EQ(each->drops, 1);
+    }
+}
+
+} // namespace
+} // namespace distlock::test

@@ -1,0 +1,273 @@
+// SPDX-License-Identifier: MIT
+#include "distlock/engine/election.hpp"
+
+#include "support/manual_clock.hpp"
+
+#include "distlock/engine/basic_lock.hpp"
+#include "distlock/protocol/redlock.hpp"
+
+#include <gtest/gtest.h>
+
+#include <chrono>
+#include <deque>
+#include <span>
+#include <string>
+#include <string_view>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+namespace distlock::test {
+
+/// A quorum whose rounds end as the test has planned. It records what it is asked, except for the holder.
+class planned_quorum {
+public:
+    using milliseconds = std::chrono::milliseconds;
+
+    struct round {
+        reply answer{};
+        bool left_parts = false;
+        bool is_split = false;
+        std::error_code error{};
+        milliseconds takes{0};
+
+        round after(milliseconds time) const { return {answer, left_parts, is_split, error, time}; }
+    };
+
+    reply ask(protocol::command& command, lease_clock::time_point deadline, std::error_code& ec) {
+        if (command.is(protocol::holder::ask_script)) {
+            return {};
+        }
+        note(command, "");
+        time_given = deadline - manual_clock::now();
+        if (plan.empty()) {
+            EXPECT_TRUE(protocol::redlock::gives_back(command)) << "not planned: " << log.back();
+            plan.push_back({reply::integer(1)});
+        }
+        last_ = plan.front();
+        plan.pop_front();
+        manual_clock::advance(last_.takes);
+        ec = last_.error;
+        return last_.answer;
+    }
+    reply execute(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
+        protocol::command command{argv};
+        return ask(command, deadline, ec);
+    }
+    static constexpr bool can_hand_over = true;
+    void hand_over(protocol::command& release) { note(release, "hand over: "); }
+    bool left_parts() const noexcept { return last_.left_parts; }
+    bool is_split() const noexcept { return last_.is_split; }
+    std::string_view last_error() const noexcept { return "the table"; }
+
+    std::deque<round> plan; ///< releases beyond it succeed
+    std::vector<std::string> log;
+    std::vector<std::string> names;     ///< of the waiter in each acquire
+    std::vector<int> ranks;             ///< the same
+    lease_clock::duration time_given{}; ///< to the last round
+
+private:
+    void note(const protocol::command& command, std::string text) {
+        const std::vector<std::string> argv{command.argv().begin(), command.argv().end()};
+        if (command.is(protocol::redlock::acquire_in_turn_script)) {
+            text += "acquire for " + argv[7] + ", rank " + argv[9] + " for " + argv[10];
+            names.push_back(argv[8]);
+            ranks.push_back(std::stoi(argv[9]));
+        } else if (command.is(protocol::redlock::give_back_script)) {
+            text += "give back, rank " + argv[7] + " for " + argv[8];
+            EXPECT_EQ(argv[6], names.back());
+        } else if (command.is(protocol::redlock::confirm_script)) {
+            text += "confirm for " + argv[6] + ", number " + argv[7];
+        } else {
+            text += command.is(protocol::redlock::release_script) ? "release" : "something else";
+        }
+        log.push_back(text);
+    }
+
+    round last_{};
+};
+
+namespace {
+
+using namespace std::chrono_literals;
+
+class Election : public testing::Test {
+protected:
+    using lines = std::vector<std::string>;
+    using round = planned_quorum::round;
+    using engine = detail::basic_lock<detail::election<protocol::redlock, planned_quorum, retry::sleep, manual_clock>>;
+    struct elected_lock : engine {
+        explicit elected_lock(planned_quorum& over, lock_options options = {}, std::chrono::milliseconds pause = 50ms)
+            : engine{over, "k", std::move(options), retry::sleep{pause}} {}
+    };
+
+    Election() { manual_clock::reset(); }
+    ~Election() override { EXPECT_EQ(masters.plan.size(), 0U) << "planned rounds never came"; }
+
+    const round granted{reply::status("OK")}, numbered{reply::integer(41)}, done{reply::integer(1)};
+    const round busy{}, outvoted{.left_parts = true}, split{.left_parts = true, .is_split = true};
+    const round silence{.error = errc::unknown_outcome};
+    const std::string first_question = "acquire for 30000, rank -1 for 200";
+    const std::string confirmation = "confirm for 30000, number 0";
+    const std::string farewell = "hand over: give back, rank -1 for 1";
+
+    planned_quorum masters;
+    elected_lock lock{masters};
+    elected_lock fenced{masters, {.fenced = true}};
+    std::error_code ec;
+};
+
+TEST_F(Election, takes_one_round_without_rivals) {
+    masters.plan = {granted};
+    EXPECT_TRUE(lock.try_lock_for(1s));
+    EXPECT_EQ(masters.log, lines{first_question});
+}
+
+TEST_F(Election, asks_for_short_votes_and_confirms_them_after_it_has_found_the_lock_busy) {
+    masters.plan = {busy, granted, done};
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_TRUE(lock.try_lock());
+    EXPECT_EQ(masters.log, (lines{first_question, "acquire for 200, rank -1 for 200", confirmation}));
+}
+
+TEST_F(Election, takes_a_place_with_its_second_question_and_keeps_it_when_it_gives_votes_back) {
+    masters.plan = {outvoted, done, split, done, granted, done};
+    lock.lock();
+    EXPECT_EQ(masters.log, (lines{first_question, "release", "acquire for 250, rank 48 for 250",
+                                  "give back, rank 48 for 250", "acquire for 250, rank 96 for 250", confirmation}));
+}
+
+TEST_F(Election, asks_again_at_once_as_a_waiter_if_the_votes_are_split) {
+    masters.plan = {split, done, granted, done};
+    EXPECT_TRUE(lock.try_lock());
+    EXPECT_EQ(masters.log,
+              (lines{first_question, "give back, rank 0 for 200", "acquire for 200, rank 0 for 200", confirmation}));
+}
+
+TEST_F(Election, repeats_a_split_vote_three_times_and_then_gives_up_its_place) {
+    masters.plan = {split, done, split, done, split, done, split, done};
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_EQ(masters.log.back(), farewell);
+    masters.plan = {busy};
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_EQ(masters.ranks, (std::vector{-1, 0, 0, 0, -1}));
+    EXPECT_NE(masters.log.back(), farewell) << "it has no place any more";
+}
+
+TEST_F(Election, does_not_repeat_a_split_vote_that_most_masters_have_refused) {
+    masters.plan = {{.answer = reply::error("OOM"), .left_parts = true, .is_split = true}};
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_EQ(masters.log, (lines{first_question, "release"}));
+}
+
+TEST_F(Election, does_not_repeat_a_split_vote_if_it_cannot_give_its_part_back) {
+    masters.plan = {split, silence, silence};
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(masters.log, (lines{first_question, "give back, rank 0 for 200", "release", farewell}));
+}
+
+TEST_F(Election, hands_over_a_release_that_is_not_answered) {
+    masters.plan = {outvoted, silence};
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(masters.log, (lines{first_question, "release", "hand over: release"}));
+}
+
+TEST_F(Election, gives_up_its_place_if_the_time_runs_out_during_a_question) {
+    masters.plan = {busy, outvoted.after(60ms)};
+    EXPECT_FALSE(lock.try_lock_for(100ms));
+    EXPECT_EQ(masters.log, (lines{first_question, "acquire for 250, rank 48 for 250", "release", farewell}));
+}
+
+TEST_F(Election, asks_as_a_waiter_only_while_there_is_time_for_two_answers) {
+    for (const auto& [wait, rank] : {std::pair{80ms, -1}, {81ms, 0}}) {
+        elected_lock fresh{masters};
+        masters.plan = {busy.after(10ms), granted, done};
+        EXPECT_TRUE(fresh.try_lock_for(wait));
+        EXPECT_EQ(masters.ranks.back(), rank);
+    }
+}
+
+TEST_F(Election, raises_its_rank_in_larger_steps_if_the_masters_are_slow) {
+    masters.plan = {busy.after(10ms), busy, busy, busy, granted, done};
+    lock.lock();
+    EXPECT_EQ(masters.ranks, (std::vector{-1, 0, 0, 128, 128}));
+}
+
+TEST_F(Election, keeps_its_rank_if_the_caller_comes_back_within_a_moment) {
+    for (const auto& [away, rank] : {std::pair{200ms, 800}, {201ms, 592}}) {
+        elected_lock slow{masters, {}, 600ms};
+        masters.plan = {busy, busy, granted, done};
+        EXPECT_FALSE(slow.try_lock());
+        manual_clock::advance(away);
+        slow.lock();
+        EXPECT_EQ(masters.ranks.back(), rank);
+    }
+}
+
+TEST_F(Election, has_a_new_name_and_neither_rank_nor_place_after_a_grant) {
+    for (int i = 0; i < 2; ++i) {
+        masters.plan = {busy, granted, done};
+        lock.lock();
+        lock.unlock();
+    }
+    ASSERT_EQ(masters.ranks, (std::vector{-1, 48, -1, 48}));
+    EXPECT_EQ(masters.names[0], masters.names[1]);
+    EXPECT_NE(masters.names[1], masters.names[2]);
+    masters.plan = {busy};
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_EQ(masters.log.back(), first_question);
+}
+
+TEST_F(Election, asks_for_votes_that_outlast_two_of_the_slowest_answers_of_earlier_calls) {
+    masters.plan = {busy.after(30ms), granted.after(70ms), done, done, granted};
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_TRUE(lock.try_lock());
+    lock.unlock();
+    EXPECT_TRUE(lock.try_lock());
+    EXPECT_EQ(masters.log, (lines{first_question, "acquire for 260, rank -1 for 260", confirmation, "release",
+                                  "acquire for 30000, rank -1 for 340"}));
+}
+
+TEST_F(Election, does_not_count_a_pause_as_time_without_an_answer) {
+    elected_lock impatient{masters, {.give_up_after = 1s}};
+    masters.plan = {busy, busy, busy, granted, done};
+    impatient.lock();
+    EXPECT_EQ(masters.time_given, 1s);
+}
+
+TEST_F(Election, writes_the_fencing_number_back) {
+    masters.plan = {numbered, done};
+    ASSERT_TRUE(fenced.try_lock());
+    EXPECT_EQ(fenced.fence(), 42U);
+    EXPECT_EQ(masters.log, (lines{first_question, "confirm for 30000, number 42"}));
+}
+
+TEST_F(Election, gives_the_confirmation_twice_the_time_of_the_grant_even_after_the_deadline) {
+    masters.plan = {numbered.after(90ms), done};
+    EXPECT_TRUE(fenced.try_lock_for(10ms));
+    EXPECT_EQ(masters.time_given, 180ms);
+}
+
+TEST_F(Election, releases_a_grant_that_is_not_confirmed) {
+    const struct {
+        round result;
+        errc error;
+        const char* reason;
+    } cases[]{
+        {{.error = errc::unreachable}, errc::unknown_outcome, "the table"},
+        {{reply::error("OOM")}, errc::refused, "OOM"},
+        {{reply::integer(0)}, errc::lease_too_short, "lost again"},
+    };
+    for (const auto& each : cases) {
+        masters.plan = {numbered, each.result.after(20ms)};
+        EXPECT_FALSE(fenced.try_lock_for(10ms, ec));
+        EXPECT_EQ(ec, each.error);
+        EXPECT_NE(fenced.last_error().find(each.reason), std::string::npos) << fenced.last_error();
+        EXPECT_EQ(masters.log.back(), "release") << each.reason;
+    }
+}
+
+} // namespace
+} // namespace distlock::test
