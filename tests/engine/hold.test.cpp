@@ -160,5 +160,14 @@ TEST(Hold, the_next_hold_has_tokens_of_its_own) {
     EXPECT_TRUE(second.stop_requested());
 }
 
+TEST(Hold, the_longest_ttl_begins_anew_with_each_hold) {
+    hold it;
+    it.adopt(sent, sent, 10s, 1min);
+    EXPECT_EQ(it.longest_ttl(), 1min) << "what the giver has left on the server";
+    it.end();
+    it.grant(sent, sent, 10s);
+    EXPECT_EQ(it.longest_ttl(), 10s);
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -5,7 +5,9 @@
 
 #include <chrono>
 #include <cstdint>
+#include <optional>
 #include <stdexcept>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -59,6 +61,26 @@ TEST(Notices, what_an_observer_throws_stays_with_it) {
     const notices told{"k", &it};
     told.tell(&observer::lost, loss_reason::taken);
     told.tell(&observer::endangered, 7ms);
+}
+
+TEST(Notices, are_being_told_only_while_a_callback_runs) {
+    const notices told{"k", nullptr};
+    const std::stop_source stop;
+    bool was_telling = false;
+    const auto look = [&] { was_telling = told.is_telling(); };
+    const std::stop_callback<decltype(look)> on_loss{stop.get_token(), look};
+    told.tell_of_loss(stop, loss_reason::taken);
+    EXPECT_TRUE(was_telling);
+    EXPECT_FALSE(told.is_telling());
+}
+
+TEST(NoticesDeathTest, an_observer_that_destroys_them_ends_the_program_with_a_message) {
+    struct destroyer : observer {
+        void lost(std::string_view, loss_reason) override { told.reset(); }
+        std::optional<notices> told;
+    } it;
+    it.told.emplace("k", &it);
+    EXPECT_DEATH(it.told->tell(&observer::lost, loss_reason::taken), "a lock was destroyed by its own callback");
 }
 
 } // namespace

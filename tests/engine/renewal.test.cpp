@@ -162,6 +162,15 @@ TEST(Renewal, has_nothing_to_tell_of_a_renewal_where_nobody_listens) {
     EXPECT_EQ(it.alarm(), validity(sent + 10s, 30s));
 }
 
+TEST(Renewal, of_the_last_hold_is_not_told_in_the_next) {
+    lease one;
+    one.send_and_answer(sent + 10s, yes());
+    one.held.end();
+    one.held.grant(sent + 11s, sent + 11s, 30s);
+    one.it.begin();
+    EXPECT_EQ(one.tell(sent + 11s), strings{});
+}
+
 // ---- trouble
 
 // Faults 23 and 27 of other lock libraries.
@@ -335,6 +344,21 @@ TEST(Renewal, that_reaches_the_end_of_max_hold_is_the_last_one) {
     EXPECT_EQ(one.send_and_answer(sent + 20s, yes()), result::renewed);
     EXPECT_EQ(one.it.due(), lease_clock::time_point::max())
         << "another one would win the drift allowance, and warn again";
+}
+
+TEST(Renewal, that_leaves_a_millisecond_of_max_hold_is_not_the_last_one) {
+    lease one{{.ttl = 30s, .max_hold = 40s}}; // from the grant, 5 ms after `sent`
+    one.send_and_answer(sent + 10s + 4ms, yes());
+    EXPECT_NE(one.it.due(), never);
+}
+
+TEST(Renewal, cannot_be_hurried_after_the_last_one) {
+    lease one{{.ttl = 30s, .max_hold = 35s}};
+    one.it.hurry(sent + 8s);
+    EXPECT_EQ(one.it.due(), sent + 8s);
+    one.send_and_answer(sent + 8s, yes());
+    one.it.hurry(sent + 9s);
+    EXPECT_EQ(one.it.due(), never);
 }
 
 // ---- danger zone

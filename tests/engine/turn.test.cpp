@@ -22,6 +22,7 @@ using test::eventually;
 struct gated_clock : lease_clock {
     inline static std::atomic<time_point> time{time_point{1h}};
     inline static std::atomic<int> asleep{0};
+    inline static std::atomic<int> sleeps{0}; // how many have begun
     inline static std::atomic<bool> awake{false};
     inline static std::atomic<int> called{0}; // how often a thread was to be woken
 
@@ -32,6 +33,7 @@ struct gated_clock : lease_clock {
     public:
         void wait_until(time_point) {
             unlock();
+            ++sleeps;
             ++asleep;
             while (!awake) {
                 std::this_thread::yield();
@@ -117,6 +119,22 @@ TEST_F(Turn, wakes_the_next_thread_whether_it_is_patient_or_not) {
         EXPECT_EQ(gated_clock::called, before + 1);
         gated_clock::awake = true;
     }
+}
+
+TEST_F(Turn, wakes_a_thread_again_only_after_it_has_run) {
+    ASSERT_TRUE(take_at_once());
+    const auto other = waiter(1);
+    const int before = gated_clock::called;
+    for (int i = 0; i < 3; ++i) {
+        it.end();
+        EXPECT_TRUE(take_at_once());
+    }
+    EXPECT_EQ(gated_clock::called, before + 1);
+    const int sleeps = gated_clock::sleeps;
+    gated_clock::awake = true;
+    EXPECT_TRUE(eventually([&] { return gated_clock::sleeps > sleeps; })) << "it finds the turn taken";
+    it.end();
+    EXPECT_EQ(gated_clock::called, before + 2);
 }
 
 TEST_F(Turn, goes_round_in_the_order_of_arrival) {

@@ -1,0 +1,263 @@
+// SPDX-License-Identifier: MIT
+//
+// A lease without an acquirer. The other files of this directory test its operations with whole locks.
+#include "distlock/engine/lease.hpp"
+
+#include "engine/fake_renewer.hpp"
+#include "engine/vocabulary.hpp"
+#include "support/in_a_fork.hpp"
+
+#include "distlock/protocol/queued.hpp"
+
+#include <functional>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+namespace distlock::test::of_lease {
+namespace {
+
+using strings = std::vector<std::string>;
+
+template <class Conn>
+using lease_over = detail::lease<protocol::exclusive, Conn, manual_clock>;
+
+/// Has two optional members of the real connections.
+struct entrusting_pipeline : scripted_pipeline {
+    void entrust(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
+        ++entrusted;
+        send(argv, deadline, ec);
+    }
+    void keep_apart(lease_clock::duration longest) { blocks_for = longest; }
+
+    int entrusted = 0;
+    std::optional<lease_clock::duration> blocks_for;
+};
+
+/// Runs an action once, in the next notice of a loss or a release.
+struct reacting_observer : observer {
+    void lost(std::string_view, loss_reason) override { react(); }
+    void released(std::string_view, release_outcome, duration) override {
+        ++releases;
+        react();
+    }
+    void react() {
+        if (const auto action = std::exchange(once, nullptr)) {
+            action();
+        }
+    }
+    std::function<void()> once;
+    int releases = 0;
+};
+
+struct quorum_renewer final : renewer {
+    quorum_renewer()
+        : renewer{true} {}
+};
+
+template <class Lease>
+void grant(Lease& lease, const char* token = "t") {
+    lease.owe_leftovers();
+    lease.token() = token;
+    lease.begin({manual_clock::now(), 0}, manual_clock::now());
+}
+
+class BareLease : public lock_test {
+protected:
+    BareLease() { lease.emplace(redis, "k", lock_options{.ttl = 10s, .watchdog = &watchdog, .observe = &owner}); }
+
+    fake_renewer watchdog;
+    reacting_observer owner;
+    entrusting_pipeline redis;
+    scripted_connection blocking;
+    std::optional<lease_over<entrusting_pipeline>> lease;
+};
+
+// ---- constructing
+
+TEST_F(BareLease, announces_blocking_commands_only_if_it_waits_for_replicas) {
+    EXPECT_FALSE(redis.blocks_for);
+    lease.emplace(redis, "k", lock_options{.replicas = 1, .replica_timeout = 70ms});
+    EXPECT_EQ(redis.blocks_for, 70ms);
+}
+
+TEST_F(BareLease, names_the_first_thing_that_is_wrong_with_its_options) {
+    quorum_renewer over_quorum;
+    const std::vector<std::pair<lock_options, std::string>> cases{
+        {{.replicas = 1}, "replicas need a pipelined connection"},
+        {{.watchdog = &over_quorum}, "the watchdog renews on a quorum"},
+        {{.ttl = 1ms, .replicas = 1}, "the ttl is below"},
+        {{.ttl = 1ms, .watchdog = &over_quorum}, "the ttl is below"}};
+    for (const auto& [options, complaint] : cases) {
+        try {
+            const lease_over<scripted_connection> refused{blocking, "k", options};
+            ADD_FAILURE() << complaint;
+        } catch (const std::system_error& error) {
+            EXPECT_EQ(error.code(), errc::invalid_argument);
+            EXPECT_PRED_FORMAT2(testing::IsSubstring, complaint, error.what());
+        }
+    }
+}
+
+TEST_F(BareLease, a_renewer_of_the_programs_own_serves_one_server_and_a_quorum) {
+    EXPECT_TRUE(watchdog.serves(false));
+    EXPECT_TRUE(watchdog.serves(true));
+}
+
+TEST_F(BareLease, never_giving_up_does_not_overflow_a_deadline) {
+    lease.emplace(redis, "k", lock_options{.give_up_after = unlimited});
+    grant(*lease);
+    redis.expect(del("t")).answers(yes());
+    lease->release(ec);
+    EXPECT_EQ(redis.calls().back().deadline, manual_clock::now() + detail::longest_ttl);
+}
+
+// ---- releasing
+
+TEST_F(BareLease, a_release_that_failed_is_left_to_the_connection) {
+    const auto check = [this](errc reported) {
+        grant(*lease);
+        redis.entrusted = 0;
+        redis.expect(del("t")).answers(yes());
+        EXPECT_EQ(lease->release(ec), release_outcome::unknown);
+        EXPECT_EQ(ec, reported);
+        EXPECT_EQ(redis.entrusted, 1);
+        EXPECT_EQ(lease->last_release(), release_outcome::released);
+    };
+    redis.expect(del("t")).fails(errc::unreachable);
+    check(errc::unknown_outcome); // it may be sent after all
+    redis.expect(del("t")).fails(errc::unknown_outcome);
+    redis.expect(del("t")).fails(errc::unknown_outcome);
+    check(errc::unknown_outcome);
+    redis.expect(del("t")).answers(reply::error("LOADING Redis is loading"));
+    check(errc::refused);
+}
+
+TEST_F(BareLease, an_unlock_that_waits_for_its_reply_is_told_at_once_and_once) {
+    lease_over<scripted_connection> waiting{blocking, "k", {.observe = &owner}};
+    grant(waiting);
+    blocking.expect(del("t")).answers(yes());
+    waiting.unlock();
+    EXPECT_EQ(owner.releases, 1);
+    waiting.tell_released();
+    EXPECT_EQ(owner.releases, 1);
+}
+
+TEST_F(BareLease, a_release_after_an_unlock_tells_its_outcome) {
+    grant(*lease);
+    redis.expect(del("t")).answers(yes());
+    lease->unlock();
+    EXPECT_EQ(owner.releases, 0);
+    EXPECT_EQ(lease->release(ec), release_outcome::released);
+    EXPECT_EQ(owner.releases, 1);
+}
+
+TEST_F(BareLease, min_hold_does_not_count_for_a_grant_that_was_never_used) {
+    lease.emplace(redis, "k", lock_options{.min_hold = 5s});
+    grant(*lease);
+    redis.expect(del("t")).answers(yes());
+    lease->unlock(1s, false);
+}
+
+TEST_F(BareLease, is_not_released_again_if_the_notice_of_its_loss_has_released_it) {
+    grant(*lease);
+    manual_clock::advance(10s);
+    owner.once = [this] { lease->unlock(); };
+    redis.expect(del("t")).answers(gone());
+    EXPECT_EQ(lease->release(ec), release_outcome::expired);
+}
+
+TEST_F(BareLease, an_unlock_keeps_what_the_notice_of_the_loss_has_adopted) {
+    grant(*lease);
+    manual_clock::advance(10s);
+    owner.once = [this] { lease->adopt("given", ec); };
+    redis.expect_any("EVALSHA").answers(reply::array({reply::integer(10'000), reply::integer(0)}));
+    lease->unlock();
+    EXPECT_TRUE(lease->is_owned());
+    redis.expect(del("given")).answers(yes());
+    redis.expect(del("t")).answers(gone());
+}
+
+TEST_F(BareLease, the_destructor_leaves_the_watchdog_and_releases_what_its_last_notice_has_locked) {
+    auto& dying = *lease;
+    grant(dying);
+    owner.once = [&] { grant(dying, "again"); };
+    redis.expect(del("t")).answers(yes());
+    redis.expect(del("again")).answers(yes());
+    lease.reset();
+    EXPECT_EQ(watchdog.log, (strings{"add", "remove", "forget"}));
+}
+
+TEST_F(BareLease, owes_the_token_of_a_grant_that_the_watchdog_cannot_take) {
+    watchdog.fails = true;
+    EXPECT_THROW(grant(*lease), std::system_error);
+    redis.expect(del("t")).answers(yes());
+    EXPECT_TRUE(lease->pay_debts(manual_clock::now() + 1s));
+}
+
+// ---- adopting
+
+TEST_F(BareLease, keeps_no_token_that_it_could_not_adopt) {
+    redis.expect_any("EVALSHA").fails(errc::unreachable);
+    EXPECT_FALSE(lease->adopt("given", ec));
+    EXPECT_EQ(lease->last_error(), "\"k\" at script: scripted");
+    EXPECT_EQ(lease->token(), "");
+    watchdog.fails = true;
+    redis.expect_any("EVALSHA").answers(reply::array({reply::integer(10'000), reply::integer(0)}));
+    EXPECT_THROW(lease->adopt("given", ec), std::system_error);
+    EXPECT_EQ(lease->token(), "");
+}
+
+// ---- forked children
+
+TEST_F(BareLease, a_child_registers_anew_with_the_watchdog) {
+    grant(*lease);
+    const int status = in_a_fork([this] {
+        lease->enter();
+        grant(*lease, "child");
+        return watchdog.log == strings{"add", "remove", "forget", "add"} ? 0 : 1;
+    });
+    EXPECT_EQ(status, 0);
+    redis.expect(del("t")).answers(yes());
+}
+
+TEST_F(BareLease, a_child_does_not_have_its_parents_lease_renewed) {
+    grant(*lease);
+    EXPECT_EQ(in_a_fork([this] { return lease->extend(10s, ec) || watchdog.watches() ? 1 : 0; }), 0);
+    redis.expect(del("t")).answers(yes());
+}
+
+TEST_F(BareLease, a_child_may_destroy_it_although_its_parent_was_in_a_callback) {
+    for (const bool uses_it_first : {false, true}) {
+        int status = -1;
+        owner.once = [&] {
+            status = in_a_fork([&] {
+                if (uses_it_first) {
+                    lease->enter();
+                }
+                lease.reset();
+                return 0;
+            });
+        };
+        lease->tell(&observer::lost, loss_reason::taken);
+        EXPECT_EQ(status, 0) << uses_it_first;
+    }
+}
+
+// ---- messages
+
+TEST_F(BareLease, names_three_keys_at_most) {
+    const auto message = [this](const strings& keys) {
+        using several = detail::lease<protocol::queued, scripted_connection, manual_clock>;
+        return several{blocking, protocol::queued{keys, {}}, keys.front(), {}}.last_error();
+    };
+    EXPECT_EQ(message({"a", "b", "c"}), R"("a", "b", "c" at script)");
+    EXPECT_EQ(message({"a", "b", "c", "d", "e"}), R"("a", "b", "c" and 2 more at script)");
+}
+
+} // namespace
+} // namespace distlock::test::of_lease

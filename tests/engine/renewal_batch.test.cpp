@@ -1,0 +1,210 @@
+// SPDX-License-Identifier: MIT
+#include "distlock/engine/renewal_batch.hpp"
+
+#include "engine/scheduled_lease.hpp"
+#include "engine/vocabulary.hpp"
+
+#include <cstdint>
+#include <map>
+#include <new>
+#include <stop_token>
+#include <string>
+#include <utility>
+#include <vector>
+
+namespace distlock::test::of_renewal_batch {
+namespace {
+
+using time_point = lease_clock::time_point;
+using strings = std::vector<std::string>;
+using confirmed_and_missed = std::pair<std::uint64_t, std::uint64_t>;
+
+[[noreturn]] void run_out_of_memory() { throw std::bad_alloc{}; }
+
+/// A batch of three leases that are due, with a second to renew them.
+template <class Conn>
+class batch_test : public lock_test {
+protected:
+    using batch_type = detail::renewal_batch<Conn, manual_clock>;
+    static constexpr time_point begun = manual_clock::start();
+
+    confirmed_and_missed send() {
+        std::vector<typename batch_type::entry> all{{&a.renewal}, {&b.renewal}, {&c.renewal}};
+        const auto result = batch.send(all, begun + 1s, hurry.get_token());
+        return {result.confirmed, result.missed};
+    }
+    scripted_step& expect_renewal(const char* of) { return redis.expect(extend_to("10000", of)).answers(yes()); }
+    static bool is_renewed(const scheduled_lease& one) { return one.held.valid(begun + 9s); }
+    static void make_needless(scheduled_lease& one) { one.held.extend(begun, 1h); }
+
+    scheduled_lease a{"a", begun - 4s, {.ttl = 10s}};
+    scheduled_lease b{"b", begun - 4s, {.ttl = 10s}};
+    scheduled_lease c{"c", begun - 4s, {.ttl = 10s}};
+    std::stop_source hurry;
+    Conn redis;
+    batch_type batch{redis};
+};
+
+// ---- over a pipelined connection
+
+using RenewalBatchPipelined = batch_test<scripted_pipeline>;
+
+TEST_F(RenewalBatchPipelined, sends_all_in_half_of_the_time_before_it_reads_a_reply) {
+    expect_renewal("a").after(1ms).meanwhile([this] { EXPECT_EQ(redis.sent(), 3U); });
+    expect_renewal("b").answers(reply::error("OOM command not allowed"));
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(2, 1));
+    EXPECT_TRUE(is_renewed(a) && !is_renewed(b) && is_renewed(c));
+    EXPECT_EQ(redis.calls().back().deadline, begun + 500ms);
+}
+
+TEST_F(RenewalBatchPipelined, skips_leases_that_need_no_renewal_and_counts_each_batch_by_itself) {
+    make_needless(b);
+    expect_renewal("a");
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(2, 0));
+    EXPECT_EQ(send(), confirmed_and_missed(0, 0));
+}
+
+TEST_F(RenewalBatchPipelined, repeats_with_the_text_only_what_was_answered_noscript) {
+    expect_renewal("a").answers(no_script());
+    expect_renewal("b");
+    expect_renewal("c").answers(reply::string("NOSCRIPT but no error"));
+    redis.expect({"EVAL", std::string{protocol::exclusive::extend_script.text}, "1", "k", "a", "10000"}).answers(yes());
+    EXPECT_EQ(send(), confirmed_and_missed(2, 1));
+    EXPECT_TRUE(is_renewed(a));
+    EXPECT_FALSE(a.held.extension_pending());
+}
+
+TEST_F(RenewalBatchPipelined, a_renewal_that_could_not_be_sent_is_not_pending_and_is_tried_again_later) {
+    expect_renewal("a").fails(errc::unreachable);
+    expect_renewal("b");
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(2, 1));
+    EXPECT_FALSE(a.held.extension_pending());
+    EXPECT_GT(a.renewal.lease.due(), begun);
+}
+
+TEST_F(RenewalBatchPipelined, blames_a_time_out_only_on_the_renewal_that_it_waited_for) {
+    a.renewal.held_others_up = true;
+    expect_renewal("a");
+    expect_renewal("b").times_out();
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(1, 2));
+    EXPECT_EQ(manual_clock::elapsed(), 1s);
+    EXPECT_FALSE(a.renewal.held_others_up);
+    EXPECT_TRUE(b.renewal.held_others_up);
+    EXPECT_FALSE(c.renewal.held_others_up);
+    EXPECT_TRUE(b.held.extension_pending() && c.held.extension_pending());
+}
+
+TEST_F(RenewalBatchPipelined, waits_no_longer_once_it_is_hurried) {
+    expect_renewal("a").meanwhile([this] { hurry.request_stop(); });
+    expect_renewal("b").times_out();
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(1, 2));
+    EXPECT_EQ(manual_clock::elapsed(), 0s);
+}
+
+TEST_F(RenewalBatchPipelined, without_memory_drops_the_stream_and_only_unanswered_renewals_are_pending) {
+    expect_renewal("a");
+    expect_renewal("b").answers(no_script());
+    expect_renewal("c").meanwhile(run_out_of_memory);
+    EXPECT_EQ(send().first, 1U);
+    EXPECT_EQ(redis.drops(), 1U);
+    EXPECT_FALSE(a.held.extension_pending());
+    EXPECT_FALSE(b.held.extension_pending());
+    EXPECT_TRUE(c.held.extension_pending());
+    EXPECT_GT(b.renewal.lease.due(), begun);
+}
+
+// ---- one after the other
+
+struct blocking_server : scripted_connection {
+    static bool has_moved() { run_out_of_memory(); }
+    static bool settle_releases(time_point) { run_out_of_memory(); }
+};
+using RenewalBatchInTurn = batch_test<blocking_server>;
+
+TEST_F(RenewalBatchInTurn, sends_nothing_more_after_a_failure) {
+    make_needless(a);
+    expect_renewal("b").after(10ms).fails(errc::unknown_outcome);
+    EXPECT_EQ(send(), confirmed_and_missed(0, 2));
+    EXPECT_TRUE(b.held.extension_pending());
+    EXPECT_TRUE(b.renewal.held_others_up);
+    EXPECT_FALSE(c.held.extension_pending());
+    EXPECT_FALSE(c.renewal.held_others_up);
+}
+
+TEST_F(RenewalBatchInTurn, without_memory_the_current_renewal_is_pending) {
+    expect_renewal("a").meanwhile(run_out_of_memory);
+    send();
+    EXPECT_TRUE(a.held.extension_pending());
+    EXPECT_FALSE(b.held.extension_pending());
+}
+
+TEST_F(RenewalBatchInTurn, without_memory_no_master_has_moved_and_no_release_is_settled) {
+    EXPECT_FALSE(batch.has_moved());
+    EXPECT_FALSE(batch.settle_releases(begun + 1s));
+}
+
+// ---- over a quorum
+
+/// A quorum that decides on each token after its delay.
+struct slow_quorum : scripted_connection {
+    struct decision {
+        lease_clock::duration delay{};
+        std::error_code error{};
+    };
+    class borrower {
+    public:
+        static constexpr bool can_overlap = true;
+
+        explicit borrower(slow_quorum& of)
+            : of_{of} {
+            ++of_.borrowers;
+        }
+        void begin(const protocol::command& command, time_point /*deadline*/) {
+            decision_ = of_.decisions[of_.asked.emplace_back(command.argv()[4])];
+            decided_at_ = manual_clock::now() + decision_.delay;
+        }
+        bool go_on() const { return manual_clock::now() >= decided_at_; }
+        static void wait() { manual_clock::advance(1ms); }
+        reply result(std::error_code& ec) const {
+            ec = decision_.error;
+            return ec ? reply{} : yes();
+        }
+
+    private:
+        slow_quorum& of_;
+        decision decision_;
+        time_point decided_at_{};
+    };
+
+    std::map<std::string, decision> decisions;
+    strings asked;
+    int borrowers = 0;
+};
+using RenewalBatchOverQuorum = batch_test<slow_quorum>;
+
+TEST_F(RenewalBatchOverQuorum, takes_as_long_as_its_slowest_renewal) {
+    redis.decisions = {{"a", {20ms}}, {"b", {30ms}}, {"c", {5ms, errc::unknown_outcome}}};
+    EXPECT_EQ(send(), confirmed_and_missed(2, 1));
+    EXPECT_EQ(manual_clock::elapsed(), 30ms);
+    EXPECT_TRUE(is_renewed(a) && is_renewed(b) && !is_renewed(c));
+    EXPECT_TRUE(c.held.extension_pending());
+    EXPECT_FALSE(c.renewal.held_others_up) << "it failed quickly";
+}
+
+TEST_F(RenewalBatchOverQuorum, skips_leases_that_need_no_renewal_and_uses_its_ballots_again) {
+    make_needless(b);
+    EXPECT_EQ(send(), confirmed_and_missed(2, 0));
+    const int before = redis.borrowers;
+    manual_clock::advance(1ms);
+    EXPECT_EQ(send(), confirmed_and_missed(2, 0));
+    EXPECT_EQ(redis.asked, (strings{"a", "c", "a", "c"}));
+    EXPECT_EQ(redis.borrowers, before);
+}
+
+} // namespace
+} // namespace distlock::test::of_renewal_batch

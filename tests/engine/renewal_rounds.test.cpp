@@ -1,0 +1,417 @@
+// SPDX-License-Identifier: MIT
+//
+// The watchdog's loop in virtual time. All times count from the start of the test.
+#include "distlock/engine/renewal_rounds.hpp"
+
+#include "engine/lockstep_clock.hpp"
+#include "engine/scheduled_lease.hpp"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <chrono>
+#include <deque>
+#include <functional>
+#include <map>
+#include <span>
+#include <stop_token>
+#include <string>
+#include <string_view>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+namespace distlock::test::of_renewal_rounds {
+namespace {
+
+using namespace std::chrono_literals;
+using std::chrono::milliseconds;
+using time_point = lease_clock::time_point;
+using strings = std::vector<std::string>;
+using times = std::vector<milliseconds::rep>;
+
+constexpr milliseconds hangs = 1h;
+
+milliseconds::rep elapsed_ms() { return manual_clock::elapsed() / 1ms; }
+std::string with_time(const std::string& what) { return what + " at " + std::to_string(elapsed_ms()); }
+void run_until(milliseconds time) { lockstep_clock::sleep_until(manual_clock::start() + time); }
+
+/// Confirms each renewal after the delay of its token, and records when it is called.
+struct timed_server {
+    reply execute(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
+        const std::string token{argv[4]};
+        renewals.push_back(with_time(token));
+        limits.push_back((deadline - lockstep_clock::now()) / 1ms);
+        const auto answered = lockstep_clock::now() + delays[token];
+        const std::stop_callback<void (*)()> on_stop{hears_stops ? *stop : std::stop_token{},
+                                                     lockstep_clock::wake_the_other};
+        lockstep_clock::sleep_until(std::min(answered, deadline));
+        if (lockstep_clock::now() < answered) {
+            ec = errc::unknown_outcome;
+            return {};
+        }
+        return reply::integer(1);
+    }
+    void obey(const std::stop_token* which) { stop = which; }
+
+    bool may_move() const { return has_sentinels; }
+    bool has_moved() {
+        EXPECT_FALSE(lockstep_clock::is_locked);
+        looks.push_back(elapsed_ms());
+        return std::exchange(has_new_master, false);
+    }
+    bool settle_releases(time_point until) {
+        EXPECT_FALSE(lockstep_clock::is_locked);
+        settlings.push_back(elapsed_ms());
+        settling_limits.push_back((until - lockstep_clock::now()) / 1ms);
+        return settles;
+    }
+
+    std::map<std::string, milliseconds> delays;
+    bool hears_stops = true;
+    bool has_sentinels = false;
+    bool has_new_master = false;
+    bool settles = true;
+
+    strings renewals;
+    times limits; // how long each renewal was allowed to take
+    times looks, settlings, settling_limits;
+    const std::stop_token* stop = nullptr;
+};
+
+struct timed_observer : observer {
+    void renewed(std::string_view, duration) override { note("renewed"); }
+    void endangered(std::string_view, duration) override { note("endangered"); }
+    void lost(std::string_view, loss_reason) override { note("lost"); }
+    void note(const char* what) {
+        EXPECT_FALSE(lockstep_clock::is_locked);
+        notes.push_back(with_time(what));
+        meanwhile();
+    }
+    strings notes;
+    std::function<void()> meanwhile = [] {};
+};
+
+struct running_rounds {
+    running_rounds() {
+        manual_clock::reset();
+        lockstep_clock::start([this] { rounds.run(); });
+    }
+    ~running_rounds() { stop(); }
+
+    void stop() {
+        rounds.stop();
+        lockstep_clock::join();
+    }
+    /// Adds a lease that is granted now. With the default ttl it is due in 10 s.
+    scheduled_renewal& add(std::string token, lock_options options = {}) {
+        auto& made = leases.emplace_back(std::move(token), lockstep_clock::now(), std::move(options)).renewal;
+        rounds.add(made);
+        return made;
+    }
+    void remove(scheduled_renewal& one) { rounds.remove(one, true, false); }
+    void forget(scheduled_renewal& one) { rounds.remove(one, true, true); }
+
+    timed_server server;
+    timed_observer owner;
+    std::deque<scheduled_lease> leases;
+    renewal_rounds<timed_server, lockstep_clock> rounds{server};
+};
+
+class RenewalRounds : public testing::Test, public running_rounds {};
+
+// ---- the schedule
+
+TEST_F(RenewalRounds, renew_a_lease_after_each_third_of_its_ttl_until_it_is_removed) {
+    auto& a = add("a", {.observe = &owner});
+    run_until(25s);
+    remove(a);
+    run_until(1h);
+    EXPECT_EQ(server.renewals, (strings{"a at 10000", "a at 20000"}));
+    EXPECT_EQ(owner.notes, (strings{"renewed at 10000", "renewed at 20000"}));
+    const auto count = rounds.counters();
+    EXPECT_EQ(count.rounds, 2U);
+    EXPECT_EQ(count.renewals, 2U);
+    EXPECT_EQ(count.losses, 0U);
+    EXPECT_EQ(count.longest_delay, 0ns);
+}
+
+TEST_F(RenewalRounds, are_woken_only_for_a_lease_that_is_due_before_all_others) {
+    add("a");
+    run_until(0s);
+    const int before = lockstep_clock::notifications;
+    add("b");
+    EXPECT_EQ(lockstep_clock::notifications, before);
+    add("c", {.ttl = 3s});
+    run_until(1s);
+    EXPECT_EQ(server.renewals, strings{"c at 1000"});
+}
+
+TEST_F(RenewalRounds, renew_a_lease_a_little_early_but_only_together_with_one_that_is_due) {
+    server.delays["b"] = 5ms;
+    add("a", {.ttl = 3s});
+    run_until(100ms); // a thirtieth of the ttl
+    add("b", {.ttl = 3s});
+    run_until(101ms);
+    add("c", {.ttl = 3s});
+    run_until(1500ms);
+    EXPECT_EQ(server.renewals, (strings{"a at 1000", "b at 1000", "c at 1101"}));
+}
+
+TEST_F(RenewalRounds, never_renew_more_than_a_second_early) {
+    add("a", {.ttl = 300s});
+    add("b", {.ttl = 303s});
+    add("c", {.ttl = 303s + 3ms});
+    run_until(150s);
+    EXPECT_EQ(server.renewals, (strings{"a at 100000", "b at 100000", "c at 101001"}));
+}
+
+TEST_F(RenewalRounds, send_256_renewals_at_most_in_one_round) {
+    for (int i = 0; i < 256; ++i) {
+        add("a");
+    }
+    run_until(10s);
+    EXPECT_EQ(rounds.counters().rounds, 1U);
+    add("b");
+    run_until(20s);
+    EXPECT_EQ(rounds.counters().rounds, 1U + 2U);
+    EXPECT_EQ(rounds.counters().renewals, 256U + 257U);
+}
+
+TEST_F(RenewalRounds, count_how_late_a_renewal_was) {
+    server.delays["a"] = 300ms;
+    add("a", {.ttl = 3s});
+    run_until(200ms);
+    add("b", {.ttl = 3s});
+    run_until(1500ms);
+    EXPECT_EQ(rounds.counters().longest_delay, 100ms);
+}
+
+// ---- a server that hangs
+
+TEST_F(RenewalRounds, tell_of_danger_and_loss_on_time_while_the_server_hangs) {
+    server.delays["a"] = hangs;
+    add("a", {.ttl = 3s, .danger_zone = 1s, .observe = &owner});
+    run_until(1h);
+    EXPECT_EQ(owner.notes, (strings{"endangered at 1968", "lost at 2968"}));
+    EXPECT_EQ(rounds.counters().losses, 1U);
+    EXPECT_EQ(rounds.counters().registered, 0U);
+}
+
+TEST_F(RenewalRounds, wait_for_a_reply_for_half_of_what_is_left_of_the_lease) {
+    add("a", {.ttl = 3s});
+    run_until(1s);
+    EXPECT_EQ(server.limits, times{1968 / 2});
+}
+
+TEST_F(RenewalRounds, do_not_wait_for_a_reply_beyond_the_notice_of_another_lease) {
+    server.delays["a"] = hangs;
+    add("a");
+    run_until(5s);
+    add("b", {.danger_zone = 24s, .observe = &owner});
+    run_until(11s);
+    EXPECT_EQ(owner.notes, strings{"endangered at 10698"});
+}
+
+TEST_F(RenewalRounds, renew_a_lease_that_has_delayed_others_after_them) {
+    server.delays["a"] = hangs;
+    add("a");
+    run_until(11s);
+    add("b", {.ttl = 3s});
+    run_until(12s);
+    EXPECT_EQ(server.renewals, (strings{"a at 10000", "b at 12000", "a at 12000"}));
+}
+
+TEST(RenewalRoundsLimit, is_a_second_unless_a_lease_in_trouble_would_delay_a_healthy_one) {
+    struct row {
+        bool is_in_trouble, next_is_in_trouble;
+        milliseconds next_is_due_in, limit;
+    };
+    for (const auto& each : {row{false, false, 600ms, 1s}, row{true, true, 600ms, 1s}, row{true, false, 600ms, 600ms},
+                             row{true, false, 150ms, 250ms}}) {
+        running_rounds dog;
+        dog.add("a").held_others_up = each.is_in_trouble;
+        run_until(9s + each.next_is_due_in);
+        dog.add("b", {.ttl = 3s}).held_others_up = each.next_is_in_trouble;
+        run_until(10s);
+        EXPECT_EQ(dog.server.limits, times{each.limit.count()});
+    }
+}
+
+TEST_F(RenewalRounds, stop_without_waiting_for_a_reply) {
+    server.delays["a"] = hangs;
+    add("a");
+    run_until(10s);
+    stop();
+    EXPECT_EQ(elapsed_ms(), 10'000);
+}
+
+// ---- removing
+
+TEST(RenewalRoundsRemoval, waits_for_a_renewal_for_50_ms_or_twice_as_long_as_the_last_answer_took) {
+    struct row {
+        milliseconds last, current, waits;
+    };
+    for (const auto& each : {row{0ms, 30ms, 30ms}, row{0ms, hangs, 50ms}, row{40ms, hangs, 80ms}}) {
+        running_rounds dog;
+        dog.server.delays["a"] = each.last;
+        auto& a = dog.add("a");
+        run_until(15s);
+        dog.server.delays["a"] = each.current;
+        run_until(20s);
+        dog.remove(a);
+        EXPECT_EQ(elapsed_ms(), 20'000 + each.waits.count());
+    }
+}
+
+TEST_F(RenewalRounds, a_time_out_does_not_make_a_removal_more_patient) {
+    server.delays["a"] = hangs;
+    auto& a = add("a");
+    run_until(12s); // the second try
+    remove(a);
+    EXPECT_EQ(elapsed_ms(), 12'050);
+}
+
+TEST_F(RenewalRounds, a_removal_waits_for_the_end_of_a_renewal_that_cannot_be_interrupted) {
+    server.hears_stops = false;
+    server.delays["a"] = 700ms;
+    auto& a = add("a");
+    run_until(10s);
+    remove(a);
+    EXPECT_EQ(elapsed_ms(), 10'700);
+}
+
+TEST_F(RenewalRounds, a_removal_that_does_not_wait_ends_the_renewals_too) {
+    server.delays["a"] = 30ms;
+    auto& a = add("a");
+    run_until(10s);
+    rounds.remove(a, false, false);
+    EXPECT_EQ(elapsed_ms(), 10'000);
+    run_until(1min);
+    EXPECT_EQ(server.renewals, strings{"a at 10000"});
+}
+
+TEST_F(RenewalRounds, the_rest_of_an_interrupted_batch_is_tried_again_with_the_full_time) {
+    server.delays["a"] = hangs;
+    auto& a = add("a");
+    add("b");
+    run_until(10s);
+    remove(a);
+    run_until(15s);
+    EXPECT_EQ(server.renewals, (strings{"a at 10000", "b at 11050"}));
+    EXPECT_EQ(server.limits, (times{1000, 1000}));
+}
+
+TEST_F(RenewalRounds, only_forgetting_a_lease_waits_for_its_callback_and_that_hurries_no_renewal) {
+    owner.meanwhile = [] {
+        run_until(11s);
+        lockstep_clock::wake_the_other(); // a spurious wake-up
+        run_until(12s);
+    };
+    auto& a = add("a", {.observe = &owner});
+    add("b", {.ttl = 1min});
+    run_until(10s);
+    remove(a);
+    EXPECT_EQ(elapsed_ms(), 10'000);
+    forget(a);
+    EXPECT_EQ(elapsed_ms(), 12'000);
+    run_until(20s);
+    EXPECT_EQ(server.limits, (times{1000, 1000}));
+}
+
+struct event_loop_clock : lockstep_clock {
+    [[maybe_unused]] static constexpr bool is_event_loop = true;
+};
+
+TEST(RenewalRoundsRemoval, of_the_last_lease_wakes_an_event_loop_so_that_it_can_end) {
+    timed_server server;
+    scheduled_lease a{"a", manual_clock::start(), {}};
+    scheduled_lease b{"b", manual_clock::start(), {}};
+    renewal_rounds<timed_server, event_loop_clock> rounds{server};
+    rounds.add(a.renewal);
+    rounds.add(b.renewal);
+    const int before = lockstep_clock::notifications;
+    rounds.remove(a.renewal, true, true);
+    EXPECT_EQ(lockstep_clock::notifications, before);
+    rounds.remove(b.renewal, true, true);
+    EXPECT_EQ(lockstep_clock::notifications, before + 1);
+}
+
+// ---- sentinels
+
+TEST_F(RenewalRounds, look_for_a_new_master_twice_a_second_while_there_are_leases) {
+    server.has_sentinels = true;
+    auto& a = add("a");
+    run_until(1200ms);
+    remove(a);
+    run_until(5s);
+    EXPECT_EQ(server.looks, (times{0, 500, 1000}));
+    EXPECT_EQ(server.renewals, strings{});
+    EXPECT_EQ(lockstep_clock::last_timer, time_point::max());
+}
+
+TEST_F(RenewalRounds, sleep_until_the_next_renewal_without_sentinels) {
+    add("a");
+    run_until(1s);
+    EXPECT_EQ(lockstep_clock::last_timer, manual_clock::start() + 10s);
+    EXPECT_EQ(server.looks, times{});
+}
+
+TEST_F(RenewalRounds, stop_without_looking_for_a_new_master) {
+    server.has_sentinels = true;
+    add("a");
+    stop();
+    EXPECT_EQ(server.looks, times{});
+}
+
+TEST_F(RenewalRounds, renew_all_leases_at_once_on_a_new_master) {
+    server.has_sentinels = true;
+    add("a");
+    add("b", {.ttl = 1h});
+    run_until(700ms);
+    server.has_new_master = true;
+    run_until(5s);
+    EXPECT_EQ(server.renewals, (strings{"a at 1000", "b at 1000"}));
+}
+
+// ---- releases that may not have reached the server
+
+TEST_F(RenewalRounds, settle_releases_once_half_a_second_after_the_first_removal) {
+    auto& a = add("a");
+    auto& b = add("b");
+    run_until(1s);
+    remove(a);
+    run_until(1200ms);
+    remove(b);
+    run_until(5s);
+    forget(a); // it is not registered, so nothing was released
+    run_until(1min);
+    EXPECT_EQ(server.settlings, times{1500});
+}
+
+TEST_F(RenewalRounds, try_to_settle_a_release_ten_times_a_second_until_its_lease_ends) {
+    server.settles = false;
+    auto& a = add("a", {.ttl = 900ms}); // valid until 889
+    run_until(89ms);
+    remove(a);
+    run_until(5s);
+    EXPECT_EQ(server.settlings, (times{589, 689, 789, 889}));
+}
+
+TEST_F(RenewalRounds, settle_for_a_tenth_of_the_released_ttl_and_250_ms_at_most) {
+    remove(add("a", {.ttl = 900ms}));
+    run_until(1s);
+    remove(add("b"));
+    run_until(2s);
+    EXPECT_EQ(server.settling_limits, (times{90, 250}));
+}
+
+TEST_F(RenewalRounds, settle_only_until_the_next_renewal_is_due) {
+    add("a", {.ttl = 1800ms});
+    remove(add("b"));
+    run_until(1s);
+    EXPECT_EQ(server.settling_limits, times{100});
+}
+
+} // namespace
+} // namespace distlock::test::of_renewal_rounds
