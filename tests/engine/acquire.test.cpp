@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: MIT
+#include "engine/trusted_pipeline.hpp"
 #include "engine/vocabulary.hpp"
 
 #include <chrono>
 #include <functional>
 #include <limits>
-#include <span>
+#include <new>
+#include <optional>
 #include <stdexcept>
 #include <stop_token>
 #include <string>
-#include <string_view>
 #include <system_error>
 #include <utility>
 #include <vector>
@@ -342,15 +343,6 @@ TEST_F(Acquire, cancelled_without_a_confirmed_clean_up_is_unknown) {
     EXPECT_EQ(ec, errc::unknown_outcome);
     redis.expect(del(same_as(token))).answers(yes()); // from the destructor
 }
-
-/// A connection that also takes over releases nobody waits for, and sends them later.
-struct trusted_pipeline : scripted_pipeline {
-    void entrust(std::span<const std::string_view> argv, lease_clock::time_point /*deadline*/, std::error_code& ec) {
-        entrusted.emplace_back(argv.back());
-        ec = errc::unreachable;
-    }
-    std::vector<std::string> entrusted;
-};
 
 TEST_F(Acquire, a_stop_does_not_wait_for_a_clean_up_that_the_connection_sees_to) {
     trusted_pipeline conn;
@@ -695,6 +687,172 @@ TEST_F(Acquire, an_error_of_the_transports_own_may_mean_that_it_was_carried_out)
     redis.expect(set(capture(token2)));
     ASSERT_TRUE(lock.try_lock(ec));
     redis.expect(del(same_as(token2))).answers(yes());
+}
+
+TEST_F(Acquire, an_error_of_the_transports_own_is_reported_as_an_unknown_outcome) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(capture(token))).fails(std::make_error_code(std::errc::connection_reset)).after(1s);
+    expect_release(token);
+    EXPECT_FALSE(lock.try_lock_for(1s, ec));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(Acquire, the_token_of_an_attempt_that_throws_is_released_later) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(capture(token))).meanwhile([] { throw std::bad_alloc{}; });
+    EXPECT_THROW(lock.lock(ec), std::bad_alloc);
+    expect_release(token); // from the destructor
+}
+
+TEST_F(Acquire, unanswered_since_lasts_until_the_server_answers_or_the_call_returns) {
+    constexpr auto never = lease_clock::time_point::max();
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    std::vector<lease_clock::time_point> seen;
+    const auto look = [&] { seen.push_back(lock.unanswered_since()); };
+    redis.expect(set(any())).fails(errc::unreachable).after(100ms);
+    redis.expect(set(any())).answers(reply::nil()).meanwhile(look);
+    redis.expect(ask()).answers(held_for(60'000)).meanwhile(look);
+    redis.expect(set(any())).fails(errc::unreachable).after(1s);
+    EXPECT_FALSE(lock.try_lock_for(1s, ec));
+    look();
+    EXPECT_EQ(seen, (std::vector{manual_clock::start(), never, never}));
+}
+
+TEST_F(Acquire, a_long_pause_does_not_count_towards_giving_up) {
+    blocking_lock lock{redis, "k", {.ttl = 10s, .give_up_after = 2s}, {1h}};
+    expect_busy_and_asks(redis);
+    redis.expect(set(any())).fails(errc::unreachable);
+    redis.expect(set(capture(token)));
+    lock.lock();
+    expect_release(token);
+}
+
+// The server may delete an expired key a millisecond late.
+TEST_F(Acquire, the_policy_gets_the_holders_remaining_time_with_a_margin_if_there_is_one) {
+    using times = std::vector<std::optional<retry::nanoseconds>>;
+    times told;
+    auto policy = [&told](const retry::attempt& now) {
+        told.push_back(now.holder_remaining);
+        return 10ms;
+    };
+    plain_lock<scripted_connection, decltype(policy)> lock{redis, "k", {.ttl = 10s}, policy};
+    for (const auto& holder : {held_for(700), held_for(-1), reply::array({reply::nil(), reply::integer(-2)})}) {
+        redis.expect(set(any())).answers(reply::nil());
+        redis.expect(ask()).answers(holder);
+        redis.expect(set(capture(token)));
+        lock.lock();
+        expect_release(token);
+        lock.unlock();
+    }
+    EXPECT_EQ(told, (times{702ms, std::nullopt, std::nullopt}));
+}
+
+// ---- releases that are still due
+
+TEST_F(Acquire, one_attempt_is_made_even_if_an_earlier_release_takes_until_the_deadline) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(capture(token)));
+    lock.lock();
+    manual_clock::advance(10s);
+    redis.expect(del(same_as(token))).answers(gone()).after(1s);
+    redis.expect(set(capture(token2)));
+    EXPECT_TRUE(lock.try_lock_for(1s, ec));
+    expect_release(token2);
+}
+
+TEST_F(Acquire, a_repeated_clean_up_is_followed_by_an_attempt_only_if_there_is_time) {
+    for (const bool in_time : {true, false}) {
+        trusted_pipeline conn;
+        plain_lock<trusted_pipeline> lock{conn, "k", {.ttl = 10s}};
+        conn.expect(set(capture(token))).fails(errc::unknown_outcome);
+        conn.expect(del(same_as(token))).fails(errc::unreachable);
+        conn.expect(del(same_as(token))).answers(yes()).after(in_time ? 0s : 1s);
+        if (in_time) {
+            conn.expect(set(any()));
+        }
+        EXPECT_EQ(lock.try_lock_for(1s, ec), in_time);
+        EXPECT_EQ(!ec, in_time);
+    }
+}
+
+TEST_F(Acquire, the_holder_is_not_asked_for_while_a_release_is_due) {
+    divided_servers conn;
+    plain_lock<divided_servers> lock{conn, "k", {.ttl = 10s}};
+    conn.expect(set(capture(token))).answers(reply::nil());
+    conn.expect(del(same_as(token))).fails(errc::unreachable);
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    conn.expect(del(same_as(token))).answers(yes()); // from the destructor
+}
+
+TEST_F(Acquire, an_unlock_is_repeated_if_the_next_attempt_finds_its_stream_broken) {
+    scripted_pipeline conn;
+    pipelined_lock lock{conn, "k", {.ttl = 10s}};
+    conn.expect(set(capture(token)));
+    lock.lock();
+    conn.expect(del(same_as(token)));
+    lock.unlock();
+    conn.expect(set(any())).fails(errc::unreachable);
+    EXPECT_FALSE(lock.try_lock(ec));
+    conn.expect(del(same_as(token))).answers(yes()); // from the destructor
+}
+
+/// A lock over a connection that takes over releases.
+class AcquireEntrusting : public lock_test {
+protected:
+    void lock_and_unlock(const reply& to_release) {
+        redis.sends_at_once = true;
+        redis.expect(set(capture(token)));
+        lock.lock();
+        redis.expect(del(same_as(token))).answers(to_release);
+        lock.unlock();
+    }
+
+    std::stop_source stop;
+    trusted_pipeline redis;
+    plain_lock<trusted_pipeline> lock{redis, "k", {.ttl = 10s}};
+};
+
+TEST_F(AcquireEntrusting, a_call_that_is_stopped_from_the_start_still_releases_an_expired_hold) {
+    redis.expect(set(capture(token)));
+    lock.lock();
+    manual_clock::advance(10s);
+    stop.request_stop();
+    redis.expect(del(same_as(token))).answers(gone());
+    lock.lock(stop.get_token(), ec);
+    EXPECT_EQ(ec, errc::cancelled);
+}
+
+TEST_F(AcquireEntrusting, after_a_stop_a_failed_clean_up_is_left_to_the_connection) {
+    redis.expect(set(capture(token))).fails(errc::unknown_outcome);
+    redis.expect(del(same_as(token))).fails(errc::unreachable).meanwhile([&] { stop.request_stop(); });
+    lock.lock(stop.get_token(), ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(redis.entrusted, std::vector{token});
+}
+
+TEST_F(AcquireEntrusting, a_stop_waits_for_the_clean_up_if_the_server_answers) {
+    redis.expect(set(capture(token))).after(9'950ms).meanwhile([&] { stop.request_stop(); }); // too late to count
+    redis.expect(del(same_as(token))).answers(yes());
+    EXPECT_FALSE(lock.try_lock_for(1h, stop.get_token(), ec));
+    EXPECT_EQ(ec, errc::cancelled);
+    EXPECT_TRUE(redis.entrusted.empty());
+}
+
+TEST_F(AcquireEntrusting, the_next_attempt_reads_the_reply_to_an_unlock) {
+    lock_and_unlock(taken());
+    expect_busy_and_asks(redis);
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_EQ(lock.last_release(), release_outcome::taken);
+}
+
+TEST_F(AcquireEntrusting, an_attempt_that_is_not_sent_leaves_the_unlock_to_the_connection) {
+    lock_and_unlock(yes());
+    for (int i = 0; i < 2; ++i) {
+        redis.expect(set(any())).fails(errc::unreachable);
+        EXPECT_FALSE(lock.try_lock(ec));
+        EXPECT_EQ(ec, errc::unreachable);
+    }
 }
 
 } // namespace

@@ -3,8 +3,12 @@
 
 #include "engine/vocabulary.hpp"
 
+#include <cstdint>
 #include <deque>
+#include <functional>
+#include <map>
 #include <span>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <system_error>
@@ -148,6 +152,127 @@ TEST_F(Exchange, optional_members_are_optional) {
     detail::exchange<misnamed> still_plain{stranger};
     EXPECT_EQ(still_plain.address(), "");
     EXPECT_EQ(still_plain.last_error(), "");
+}
+
+TEST_F(Exchange, a_plain_transport_never_moves_and_has_no_releases_to_settle) {
+    EXPECT_FALSE(way.may_move());
+    EXPECT_FALSE(way.has_moved());
+    EXPECT_TRUE(way.settle_releases(deadline));
+}
+
+/// A quorum that records which of its members are called.
+struct recording_quorum : silent {
+    static constexpr bool can_overlap = true;
+    reply ask(protocol::command&, lease_clock::time_point, std::error_code&) {
+        steps += "ask";
+        return no_script();
+    }
+    bool left_parts() const { return false; }
+    void begin(protocol::command&, lease_clock::time_point) { steps += " begin"; }
+    void wait() { steps += " wait"; }
+
+    std::string steps;
+};
+
+TEST_F(Exchange, a_quorum_gets_each_step_once_because_it_repeats_scripts_itself) {
+    recording_quorum conn;
+    detail::exchange<recording_quorum> several{conn};
+    protocol::command command;
+    command.call(sample, {"k"});
+    EXPECT_EQ(several.call(command, deadline, ec), no_script());
+    EXPECT_FALSE(ec);
+    several.begin(command, deadline);
+    several.wait();
+    EXPECT_EQ(conn.steps, "ask begin wait");
+}
+
+/// Gives the same reply to everything, even together with an error. It never clears an error code, nor counts a reply.
+struct careless_transport {
+    using argv = std::span<const std::string_view>;
+    using time_point = lease_clock::time_point;
+
+    reply receive(time_point, std::error_code& ec) {
+        ++calls;
+        ec = error ? error : ec;
+        return answer;
+    }
+    reply execute(argv, time_point until, std::error_code& ec) { return receive(until, ec); }
+    reply await(argv, time_point until, std::error_code& ec) { return receive(until, ec); }
+    reply await(argv, time_point until, const std::stop_token&, std::error_code& ec) { return receive(until, ec); }
+    void send(argv, time_point, std::error_code&) {}
+    void entrust(argv, time_point, std::error_code&) {}
+    std::uint64_t sent() const { return 1; }
+    std::uint64_t received() const { return 0; }
+    void drop() { ++drops; }
+    void obey(const std::stop_token* which) { stop = which; }
+
+    reply answer;
+    std::error_code error;
+    int calls = 0;
+    int drops = 0;
+    const std::stop_token* stop = nullptr;
+};
+
+class CarelessExchange : public lock_test {
+protected:
+    CarelessExchange() { command.call(sample, {"k"}); }
+
+    careless_transport conn;
+    detail::exchange<careless_transport> way{conn};
+    protocol::command command;
+    const std::map<std::string, std::function<void()>> reads{
+        {"call", [this] { way.call(command, {}, ec); }},
+        {"await", [this] { way.await(command, {}, ec); }},
+        {"await with a stop token", [this] { way.await(command, {}, {}, ec); }},
+        {"collect", [this] { way.collect(command, 1, {}, ec); }}};
+};
+
+TEST_F(CarelessExchange, an_earlier_error_is_cleared_even_if_the_transport_does_not_clear_it) {
+    auto all = reads;
+    all["post"] = [this] { way.post(command, {}, ec); };
+    all["entrust"] = [this] { way.entrust(command, {}, ec); };
+    for (const auto& [name, operation] : all) {
+        ec = errc::refused;
+        operation();
+        EXPECT_FALSE(ec) << name;
+    }
+}
+
+TEST_F(CarelessExchange, a_demoted_master_is_left_however_its_error_is_read) {
+    for (const auto& [name, operation] : reads) {
+        conn = {};
+        conn.answer = reply::string("READONLY is just a value here");
+        operation();
+        EXPECT_EQ(conn.drops, 0) << name;
+        conn.answer = reply::error("READONLY You can't write");
+        operation();
+        EXPECT_EQ(conn.drops, 1) << name;
+    }
+}
+
+TEST_F(CarelessExchange, what_a_failed_exchange_returns_is_ignored) {
+    conn.error = errc::unknown_outcome;
+    for (const auto& answer : {no_script(), reply::error("READONLY You can't write")}) {
+        conn.answer = answer;
+        way.call(command, {}, ec);
+    }
+    EXPECT_EQ(conn.calls, 2);
+    EXPECT_EQ(conn.drops, 0);
+}
+
+TEST_F(CarelessExchange, reading_past_other_replies_ends_when_it_makes_no_progress) {
+    way.collect(3, {}, ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(conn.calls, 1);
+}
+
+TEST_F(CarelessExchange, the_transport_has_the_stop_token_only_while_it_is_stoppable) {
+    const std::stop_token stop;
+    {
+        const decltype(way)::stoppable for_now{way, stop};
+        EXPECT_EQ(conn.stop, &stop);
+    }
+    EXPECT_EQ(conn.stop, nullptr);
 }
 
 } // namespace

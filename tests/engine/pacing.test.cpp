@@ -228,5 +228,44 @@ TEST_F(Pacing, an_attempt_is_repeated_at_once_after_the_first_silence_only) {
     EXPECT_FALSE(it.may_repeat(t0 + 1s)) << "the time is over";
 }
 
+TEST_F(Pacing, after_a_useful_answer_trouble_is_paced_as_at_first) {
+    for (const std::uint64_t random : {10'000'000U, 30'000'000U}) {
+        auto it = made(for_ever);
+        const auto first = it.after_trouble(t0, random);
+        busy(it, t0, 0ms);
+        EXPECT_EQ(it.after_trouble(t0, random), first);
+    }
+}
+
+// ---- the end of a wait
+
+TEST_F(Pacing, a_wait_of_zero_is_a_single_attempt_without_a_deadline) {
+    EXPECT_FALSE(wait_limit::after(t0, 0ns).waits);
+    EXPECT_EQ(wait_limit::after(t0, 0ns).deadline, std::nullopt);
+    EXPECT_EQ(wait_limit::after(t0, 1ns).deadline, t0 + 1ns);
+}
+
+TEST_F(Pacing, any_answer_at_the_deadline_ends_the_wait) {
+    auto it = made(until(1s));
+    busy(it, t0, 1s);
+    EXPECT_TRUE(it.is_decided(t0 + 1s));
+}
+
+TEST_F(Pacing, only_answers_slower_than_20_ms_bring_the_last_attempt_forward) {
+    auto it = made(until(1s));
+    it.expect(20ms);
+    EXPECT_EQ(it.end_of_pause(t0, 1h), t0 + 1s);
+    it.expect(21ms);
+    EXPECT_EQ(it.end_of_pause(t0, 1h), t0 + 979ms);
+}
+
+TEST_F(Pacing, there_is_only_one_attempt_at_the_time_of_the_last) {
+    auto it = made(until(1s));
+    it.expect(100ms);
+    it.attempt(t0 + 900ms);
+    EXPECT_TRUE(it.is_decided(t0 + 900ms));
+    EXPECT_EQ(it.end_of_pause(t0 + 900ms, 20ms), t0 + 920ms) << "if it fails at once, a pause follows";
+}
+
 } // namespace
 } // namespace distlock::detail

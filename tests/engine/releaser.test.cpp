@@ -1,9 +1,14 @@
 // SPDX-License-Identifier: MIT
 #include "distlock/engine/releaser.hpp"
 
+#include "engine/trusted_pipeline.hpp"
 #include "engine/vocabulary.hpp"
+#include "support/allocations.hpp"
 
+#include <new>
+#include <span>
 #include <string>
+#include <string_view>
 
 namespace distlock::test {
 namespace {
@@ -30,6 +35,21 @@ protected:
     std::string text;
     protocol::exclusive exclusive;
     pipelined it{way, exclusive, key};
+};
+
+/// A releaser over another kind of connection. It has taken the token "t".
+template <class Conn>
+struct releaser_over {
+    releaser_over() {
+        std::string token = "t";
+        releaser.take(token, manual_clock::now() + 10s, {});
+    }
+
+    Conn redis;
+    detail::exchange<Conn> way{redis};
+    std::string key = "k";
+    protocol::exclusive exclusive;
+    detail::releaser<protocol::exclusive, Conn, manual_clock> releaser{way, exclusive, key};
 };
 
 TEST_F(Releaser, takes_the_token_over) {
@@ -142,6 +162,89 @@ TEST_F(Releaser, asks_twice_and_no_more_where_no_answer_comes) {
     redis.expect(del("t")).fails(errc::unknown_outcome);
     EXPECT_EQ(it.send(deadline, ec, text), release_outcome::unknown);
     EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_TRUE(it.unconfirmed());
+}
+
+TEST_F(Releaser, reports_the_transports_error_and_its_text) {
+    take("t");
+    redis.expect(del("t")).fails(errc::protocol);
+    redis.expect(del("t")).fails(errc::protocol);
+    it.send(deadline, ec, text);
+    EXPECT_EQ(ec, errc::protocol);
+    EXPECT_EQ(text, "scripted");
+}
+
+// ---- a key that is gone counts as released if an earlier try may have deleted it
+
+TEST_F(Releaser, an_unanswered_try_still_counts_after_a_refused_one) {
+    take("t");
+    redis.expect(del("t")).fails(errc::unknown_outcome);
+    redis.expect(del("t")).answers(reply::error("BUSY Redis is busy"));
+    redis.expect(del("t")).answers(gone());
+    for (int i = 0; i < 3; ++i) {
+        it.post(deadline);
+        it.collect(deadline);
+    }
+    EXPECT_EQ(it.outcome(), release_outcome::released);
+}
+
+TEST_F(Releaser, a_try_that_broke_off_while_it_was_sent_counts) {
+    struct breaking : scripted_pipeline {
+        void send(std::span<const std::string_view>, lease_clock::time_point, std::error_code& error) {
+            error = errc::unknown_outcome;
+        }
+    };
+    releaser_over<breaking> its;
+    EXPECT_FALSE(its.releaser.post(deadline));
+    its.redis.expect(del("t")).answers(gone());
+    EXPECT_EQ(its.releaser.send(deadline, ec, text), release_outcome::released);
+}
+
+TEST_F(Releaser, an_entrusted_try_counts_even_if_it_was_not_sent_yet) {
+    releaser_over<trusted_pipeline> its;
+    EXPECT_TRUE(its.releaser.post(deadline));
+    its.redis.expect(del("t")).answers(gone());
+    EXPECT_EQ(its.releaser.send(deadline, ec, text), release_outcome::released);
+}
+
+TEST_F(Releaser, an_entrusted_try_counts_even_if_it_was_refused) {
+    releaser_over<trusted_pipeline> its;
+    its.redis.sends_at_once = true;
+    its.redis.expect(del("t")).answers(reply::error("BUSY Redis is busy"));
+    its.releaser.post(deadline);
+    its.releaser.collect(deadline);
+    its.redis.expect(del("t")).answers(gone());
+    EXPECT_EQ(its.releaser.send(deadline, ec, text), release_outcome::released);
+}
+
+// ---- debts that outlive a call
+
+struct takes_releases : scripted_connection {
+    static constexpr bool can_hand_over = true;
+    void hand_over(protocol::command& release) {
+        std::error_code ignored;
+        execute(release.argv(), {}, ignored);
+    }
+};
+
+TEST_F(Releaser, hands_its_debts_over_to_a_transport_that_takes_them) {
+    releaser_over<takes_releases> its;
+    its.releaser.abandon(later);
+    its.redis.expect(del("t"));
+    its.releaser.entrust_debts(deadline);
+    EXPECT_FALSE(its.releaser.owing());
+}
+
+TEST_F(Releaser, without_memory_for_a_debt_the_release_stays_unconfirmed) {
+    if (!allocations_are_ours) {
+        GTEST_SKIP() << "the sanitizer has its own operator new";
+    }
+    take("t");
+    const auto abandon = [this] {
+        const failing_allocation first{1};
+        it.abandon(later);
+    };
+    EXPECT_THROW(abandon(), std::bad_alloc);
     EXPECT_TRUE(it.unconfirmed());
 }
 

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #include "engine/vocabulary.hpp"
 
+#include <cstdint>
 #include <string>
 #include <vector>
 
@@ -56,6 +57,57 @@ TEST_F(ReplicaCount, follows_a_script_with_its_whole_text) {
     redis.expect(wait()).answers(reply::integer(1));
     EXPECT_TRUE(fenced.try_lock(ec));
     redis.expect(del(same_as(token))).answers(yes());
+}
+
+TEST_F(ReplicaCount, is_not_asked_for_if_the_attempt_was_not_sent) {
+    redis.expect(set(any())).fails(errc::unreachable);
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::unreachable);
+}
+
+/// Knows its streams and its master, but does not count replies, so each of them has to be read.
+struct replicated_pipeline : scripted_pipeline {
+    void sent() = delete;
+    std::uint64_t last_stream() const { return stream; }
+    void doubt_master() { ++doubts; }
+    void keep_apart(lease_clock::duration longest) { blocks_for = longest; }
+
+    std::uint64_t stream = 1;
+    int doubts = 0;
+    lease_clock::duration blocks_for{};
+};
+
+TEST_F(ReplicaCount, is_announced_to_the_transport_as_a_command_that_blocks) {
+    replicated_pipeline conn;
+    const plain_lock<replicated_pipeline> other{conn, "k", on_a_replica()};
+    EXPECT_EQ(conn.blocks_for, 50ms);
+}
+
+TEST_F(ReplicaCount, from_another_stream_does_not_count_and_puts_the_master_in_doubt) {
+    replicated_pipeline conn;
+    plain_lock<replicated_pipeline> other{conn, "k", on_a_replica()};
+    conn.expect(set(capture(token)));
+    conn.expect(wait()).answers(reply::integer(1)).meanwhile([&] { ++conn.stream; });
+    conn.expect(del(same_as(token))).answers(yes());
+    EXPECT_FALSE(other.try_lock(ec));
+    EXPECT_EQ(ec, errc::not_replicated);
+    EXPECT_EQ(conn.doubts, 1);
+}
+
+TEST_F(ReplicaCount, for_a_busy_lock_is_not_taken_for_the_reply_to_the_next_attempt) {
+    replicated_pipeline conn;
+    plain_lock<replicated_pipeline> other{conn, "k", on_a_replica()};
+    for (const bool asks_for_holder : {true, true, false}) {
+        conn.expect(set(any())).answers(reply::nil());
+        conn.expect(wait()).answers(reply::integer(0));
+        if (asks_for_holder) {
+            conn.expect(ask()).answers(held_for(60'000));
+        }
+    }
+    conn.expect(set(capture(token)));
+    conn.expect(wait()).answers(reply::integer(1));
+    other.lock();
+    conn.expect(del(same_as(token))).answers(yes());
 }
 
 } // namespace

@@ -2,12 +2,14 @@
 #include "distlock/protocol/command.hpp"
 
 #include "protocol/words.hpp"
+#include "support/allocations.hpp"
 
 #include <gtest/gtest.h>
 
 #include <cstdint>
 #include <limits>
 #include <string>
+#include <string_view>
 #include <type_traits>
 #include <vector>
 
@@ -41,6 +43,29 @@ TEST(Command, calls_a_script_by_its_sha1_and_on_demand_by_its_text) {
     EXPECT_EQ(words(c), (strings{"EVAL", "return KEYS[1]", "2", "k1", "k2", "token"}));
     c.replace_script(sample);
     EXPECT_EQ(words(c), (strings{"EVALSHA", sha1, "2", "k1", "k2", "token"}));
+}
+
+TEST(Command, sends_the_text_of_the_script_that_has_replaced_the_first) {
+    static constexpr script other{"return 1", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"};
+    command c;
+    c.call(sample, {"k"}).replace_script(other);
+    c.send_whole_text();
+    EXPECT_EQ(words(c), (strings{"EVAL", "return 1", "1", "k"}));
+}
+
+TEST(Command, can_use_any_number_of_existing_words) {
+    const std::vector<std::string_view> given(100, "w");
+    EXPECT_EQ(words(command{given}), strings(100, "w"));
+}
+
+TEST(Command, needs_no_allocation_for_the_four_keys_of_a_fenced_lock) {
+    if (!test::allocations_are_ours) {
+        GTEST_SKIP() << "the sanitizer has its own operator new";
+    }
+    const test::allocation_counter allocations;
+    command c;
+    c.call(sample, {"lock", "waiting", "asked", "fence"});
+    EXPECT_EQ(allocations.count(), 0U);
 }
 
 } // namespace

@@ -222,5 +222,20 @@ TEST(Exclusive, no_other_answer_is_an_adoption) {
     EXPECT_EQ(fenced().adopted(pair(5, 0)).what, verdict::garbage) << "and none where one was";
 }
 
+TEST(Exclusive, the_smallest_time_and_fence_make_an_adoption) {
+    EXPECT_EQ(fenced().adopted(pair(1, 1)).what, verdict::yes);
+}
+
+TEST(Exclusive, a_lease_that_may_be_a_readers_is_adopted_without_a_fence) {
+    EXPECT_EQ(fenced().adopted(pair(5, 0), true).what, verdict::yes);
+    EXPECT_EQ(fenced().adopted(pair(5, -1), true).what, verdict::garbage);
+}
+
+TEST(Exclusive, knows_the_values_that_only_a_min_hold_keeps) {
+    EXPECT_TRUE(is_released("released"));
+    EXPECT_TRUE(is_released("released.0123"));
+    EXPECT_FALSE(is_released("released0123"));
+}
+
 } // namespace
 } // namespace distlock::protocol

@@ -32,6 +32,7 @@ static_assert(!has_hash_tag("a{}b{c}"), "an empty tag is none, and no later one 
 
 TEST(SideKey, keeps_a_hash_tag) {
     EXPECT_EQ(side_key("a{b}c", "fence"), "a{b}c:distlock.fence");
+    EXPECT_EQ(side_key("a{b}", "fence"), "a{b}:distlock.fence");
     EXPECT_EQ(side_key("{b}c", "fence"), "{b}c:distlock.fence");
     EXPECT_EQ(side_key("a}b{c}", "grant"), "a}b{c}:distlock.grant");
 }

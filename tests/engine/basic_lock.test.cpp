@@ -1,0 +1,173 @@
+// SPDX-License-Identifier: MIT
+#include "distlock/engine/basic_lock.hpp"
+
+#include "engine/vocabulary.hpp"
+#include "support/eventually.hpp"
+#include "support/in_a_fork.hpp"
+
+#include <atomic>
+#include <functional>
+#include <string>
+#include <thread>
+#include <utility>
+
+namespace distlock::test {
+namespace {
+
+/// A thread that uses a lock in the middle of another thread's call.
+class interfering_thread {
+public:
+    /// Returns when `call` has returned or sleeps. Its sleep lasts until had_to_wait().
+    void start(std::function<void()> call) {
+        manual_clock::at(manual_clock::elapsed() + 1ns, [this] {
+            sleeps_ = true;
+            EXPECT_TRUE(eventually([this] { return may_go_on_.load(); }));
+        });
+        thread_ = std::jthread{[this, run = std::move(call)] {
+            run();
+            has_returned_ = true;
+        }};
+        EXPECT_TRUE(eventually([this] { return sleeps_ || has_returned_; }));
+    }
+    /// Lets the call finish.
+    bool had_to_wait() {
+        may_go_on_ = true;
+        thread_.join();
+        return sleeps_;
+    }
+
+private:
+    std::atomic<bool> sleeps_{false};
+    std::atomic<bool> may_go_on_{false};
+    std::atomic<bool> has_returned_{false};
+    std::jthread thread_;
+};
+
+class BasicLock : public lock_test {
+protected:
+    /// Has the members that are meant for derived locks.
+    struct derived_lock : blocking_lock {
+        using blocking_lock::blocking_lock;
+
+        using blocking_lock::acquire;
+        using blocking_lock::give_back;
+    };
+
+    scripted_step& expect_adoption() {
+        return redis
+            .expect(
+                {"EVALSHA", sha1_of(protocol::exclusive::adopt_script), "2", "k", "k", capture(token), word::rest()})
+            .answers(reply::array({reply::integer(10'000), reply::integer(0)}));
+    }
+    scripted_step& expect_release() { return redis.expect(del(same_as(token))).answers(yes()); }
+
+    scripted_connection redis;
+    derived_lock lock{redis, "k", {.ttl = 10s}};
+    interfering_thread second;
+};
+
+TEST_F(BasicLock, give_back_ignores_min_hold) {
+    derived_lock kept{redis, "k", {.ttl = 10s, .min_hold = 5s}};
+    redis.expect(set(capture(token)));
+    kept.lock();
+    expect_release();
+    kept.give_back();
+    EXPECT_EQ(kept.last_release(), release_outcome::released);
+}
+
+TEST_F(BasicLock, adopts_a_token_of_the_greatest_length) {
+    expect_adoption();
+    EXPECT_TRUE(lock.adopt(std::string(detail::longest_key, 't')));
+    expect_release();
+}
+
+TEST_F(BasicLock, a_reason_is_written_only_for_an_error_also_by_a_wrapper) {
+    constexpr auto once = detail::wait_limit::once();
+    std::string why;
+    expect_busy_and_asks(redis);
+    EXPECT_FALSE(lock.acquire(once, {}, ec, &why));
+    expect_busy_and_asks(redis);
+    EXPECT_FALSE(detail::acquire(lock, once, {}, ec, &why));
+    EXPECT_EQ(why, "");
+    redis.expect(set(any())).fails(errc::unreachable);
+    EXPECT_FALSE(detail::acquire(lock, once, {}, ec, &why));
+    EXPECT_EQ(why, "\"k\" at script: scripted");
+}
+
+// ---- two threads
+
+TEST_F(BasicLock, while_one_thread_waits_for_the_lock_the_calls_of_another_are_refused) {
+    const auto calls = [this] {
+        std::error_code of_extend, of_adopt;
+        EXPECT_FALSE(lock.extend(of_extend));
+        EXPECT_EQ(of_extend, errc::invalid_argument);
+        EXPECT_FALSE(lock.adopt("t", of_adopt));
+        EXPECT_EQ(of_adopt, errc::invalid_argument);
+        EXPECT_NE(lock.last_error().find("two threads"), std::string::npos);
+    };
+    redis.expect(set(capture(token))).meanwhile([&] { second.start(calls); });
+    lock.lock();
+    EXPECT_FALSE(second.had_to_wait());
+    expect_release();
+}
+
+TEST_F(BasicLock, locking_is_refused_during_another_threads_call) {
+    expect_adoption().meanwhile([this] { second.start([this] { lock.lock(ec); }); });
+    EXPECT_TRUE(lock.adopt("t"));
+    EXPECT_FALSE(second.had_to_wait());
+    EXPECT_EQ(ec, errc::invalid_argument);
+    expect_release();
+}
+
+TEST_F(BasicLock, unlock_waits_for_another_threads_call) {
+    expect_adoption().meanwhile([this] { second.start([this] { lock.unlock(); }); });
+    expect_release();
+    EXPECT_TRUE(lock.adopt("t"));
+    EXPECT_TRUE(second.had_to_wait());
+    EXPECT_FALSE(lock.owns_lock());
+}
+
+TEST_F(BasicLock, locking_waits_for_another_threads_callback) {
+    struct on_release : observer {
+        void released(std::string_view, release_outcome, duration) override {
+            std::exchange(once, [] {})();
+        }
+        std::function<void()> once;
+    } callback;
+    blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
+    callback.once = [&] { second.start([&] { observed.lock(ec); }); };
+    for (int i = 0; i < 2; ++i) {
+        redis.expect(set(capture(token)));
+        expect_release();
+    }
+    observed.lock();
+    observed.unlock();
+    EXPECT_TRUE(second.had_to_wait());
+    EXPECT_TRUE(observed.owns_lock());
+}
+
+// ---- forked children
+
+TEST_F(BasicLock, a_child_owns_what_it_adopts) {
+    const int status = in_a_fork([this] {
+        expect_adoption();
+        return lock.adopt("t", ec) && lock.owns_lock() ? 0 : 1;
+    });
+    EXPECT_EQ(status, 0);
+}
+
+TEST_F(BasicLock, two_children_pause_for_different_times) {
+    const auto next_pause = [this] {
+        redis.expect(set(any())).fails(errc::unreachable);
+        redis.expect(set(any())).fails(errc::unreachable).after(1s);
+        lock.try_lock_for(1s, ec);
+        return static_cast<int>(manual_clock::sleeps().back().count() % 251); // fits into an exit status
+    };
+    next_pause();
+    const int of_the_first = in_a_fork(next_pause);
+    manual_clock::random_octets({}); // the system gives each process other numbers
+    EXPECT_NE(in_a_fork(next_pause), of_the_first);
+}
+
+} // namespace
+} // namespace distlock::test
