@@ -24,14 +24,15 @@ struct holder {
     static constexpr script ask_script{R"(local held = redis.pcall('get', KEYS[1])
 if type(held) == 'table' then
   local all = redis.pcall('zrange', KEYS[1], -100, -1)
-  if not (all[1] and all[1]:find(('%x'):rep(32))) then return held end
+  local one = (all[1] or ''):gsub('^released%.', '') .. '|'
+  if one:find(('%x'):rep(32) .. '|') ~= 1 or redis.call('pttl', KEYS[1]) < 0 then return held end
   held = 'released'
   for _, each in ipairs(all) do
     if each:sub(1, 9) ~= 'released.' then held = each end
   end
 end
 return {held and string.sub(held, 1, 512), redis.call('pttl', KEYS[1])})",
-                                       "9fe89025084067c9a39bc7abc17ac7d57c04dd8d"};
+                                       "b73f2e196ce8c7e46fc956252bb389d1b55fc796"};
 
     static void ask(command& out, std::string_view key) { out.call(ask_script, {key}); }
 

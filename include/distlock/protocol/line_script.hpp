@@ -38,9 +38,12 @@ local function look_at(i)
   held = pcall_('get', lock)
   holders, ours = held and alone or 0, held == token
   if type(held) == 'table' then
-    -- If it is no zset of tokens, it belongs to another program: fail with the error of GET and leave it alone.
-    local one = pcall_('zrange', lock, 0, 0)[1]
-    if not (one and one:find(any_token)) then call('get', lock) end
+    -- Our zsets hold tokens, and expire. Any other key belongs to another program: leave it alone, and fail with the error of GET. A release
+    -- goes on, because it may have more locks to free.
+    local one = (pcall_('zrange', lock, 0, 0)[1] or ''):gsub('^released%.', '') .. '|'
+    if one:find(any_token .. '|') ~= 1 or call('pttl', lock) < 0 then
+      return op == 'release' and held.err:find('WRONGTYPE') or call('get', lock)
+    end
     call('zremrangebyscore', lock, '-inf', '(' .. now)
     holders, ours = call('zcard', lock), call('zscore', lock, token)
   end
@@ -54,8 +57,14 @@ end
 
 local function hold(who, together, ttl)
   if together == 1 then return call('set', lock, who, 'PX', ttl) end
-  -- If we have no right to PEXPIREAT, fail before the token is added. Trying it on the lock itself would change other leases.
+  -- If we lack a right that it takes to end this lease, fail before it begins. These commands do no harm to the line.
   call('pexpireat', waiting, now + 2500)
+  if op == 'ask' and who == token then
+    call('zrem', waiting, '')
+    call('zscore', waiting, '')
+    call('zremrangebyscore', waiting, 1, 0)
+    call('zcard', waiting)
+  end
   call('zadd', lock, now + ttl, who)
   trim()
 end
@@ -181,16 +190,16 @@ local limit, waited, responds = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(A
 for i = 1, #KEYS, step do
   look_at(i)
   -- Clients that poll with SET NX need a chance too. So once a second, the first in the line does not get the lock when it is called, but
-  -- leaves it free for 25 ms.
+  -- leaves it free for 25 ms. Then 'free' is that time with a minus. The next second only begins with the next call, so nobody gives way twice.
   local yields = false
   if ours and holders == alone and waited >= 0 and #KEYS == step then
-    local last = call('hget', asked, 'free')
-    if not last or now - last > 1000 then
-      call('hset', asked, 'free', now)
+    local last = tonumber(call('hget', asked, 'free') or -1)
+    yields = last >= 0 and now - last > 1000
+    if yields or last < 0 then
+      call('hset', asked, 'free', yields and -now or now)
       call('pexpire', asked, 2500)
-      yields = last
-      if yields then call('del', lock) end
     end
+    if yields then call('del', lock) end
   end
   if yields or not ours and (holders >= limit or waiter(0)) then
     -- The last in the line asks five times a second, for all: everybody who asks also calls the first. The others ask once a second.
@@ -213,7 +222,8 @@ for i = 1, #KEYS, step do
       last = waiter(-1) == token
       if not last then stay(1000) end
     end
-    admit()
+    local is_gap = holders == 0 and waited >= 0 and math.abs(now + (call('hget', asked, 'free') or now)) < 25
+    if not is_gap or waiter(0) == token then admit() end
     if not ours then
       if waited < 0 then
         leave(token)
@@ -254,6 +264,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "c7f825337a192dd1555ad1232c3c038e75ac0748"};
+inline constexpr script line_script{line_text.text(), "200df1c9d94766f90cda49807051723b0c364473"};
 
 } // namespace distlock::protocol

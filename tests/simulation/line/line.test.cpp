@@ -93,7 +93,7 @@ TEST_F(Line, leaves_no_key_for_ever_and_no_lock_taken_if_a_command_is_forbidden)
     }
 }
 
-TEST_F(Line, a_reader_that_is_refused_does_not_join_other_readers) {
+TEST_F(Line, a_reader_that_lacks_a_right_does_not_enter) {
     const protocol::queued reader{"k", {}, protocol::queued::readers};
     const auto read = [&](std::string_view token) {
         protocol::command out;
@@ -101,6 +101,11 @@ TEST_F(Line, a_reader_that_is_refused_does_not_join_other_readers) {
         out.send_whole_text();
         return reader.acquired(simulated_.execute(out.argv()));
     };
+    for (const auto* const needed_for_release : {"zrem", "zcard", "zscore", "zremrangebyscore"}) {
+        redis_.trouble.denied = {needed_for_release};
+        ASSERT_EQ(read(other), protocol::verdict::refused) << needed_for_release;
+    }
+    redis_.trouble.denied.clear();
     ASSERT_EQ(read(me), protocol::verdict::yes);
     redis_.trouble.denied = {"pexpireat"};
     EXPECT_EQ(read(other), protocol::verdict::refused);
@@ -137,6 +142,36 @@ TEST_F(Line, a_waiter_asks_seldom_while_one_owner_keeps_the_lock_and_leaves_noth
     }
     release(me);
     EXPECT_EQ(redis_.live_keys(), std::vector<std::string>{"k"});
+}
+
+/// `me` was called, and has just left the lock free for clients that poll.
+class LineInAGap : public Line {
+protected:
+    void SetUp() override {
+        ask(me);
+        ask(other);
+        release(me);
+        ASSERT_EQ(ask(other), 0);
+        redis_.advance(1'100'000);
+        ask(me);
+        release(other);
+        ASSERT_EQ(ask(me), 25);
+    }
+    bool polls() { return simulated_.run({"SET", "k", "poller", "NX", "PX", "60000"}).is_status("OK"); }
+};
+
+TEST_F(LineInAGap, a_new_waiter_does_not_close_it) {
+    redis_.advance(3'000);
+    EXPECT_GT(ask(other), 0);
+    EXPECT_TRUE(polls());
+}
+
+TEST_F(LineInAGap, the_first_in_line_gives_way_only_once) {
+    ASSERT_TRUE(polls());
+    redis_.advance(1'500'000);
+    ASSERT_GT(ask(me), 0);
+    release("poller");
+    EXPECT_EQ(ask(me), 0);
 }
 
 // Some hosted servers do. (The simulated one does not, so the refusals are written into the script.)

@@ -69,9 +69,9 @@ void line_model::admit(const std::string& asking) {
 std::optional<std::int64_t> line_model::ask(const question& q) {
     const bool is_alone = alone_ && find(q.token) == 1;
     bool yields = false;
-    if (is_alone && q.waits() && !q.several && (!free_ || now_ - *free_ > 1000)) {
-        yields = free_.has_value();
-        free_ = now_;
+    if (is_alone && q.waits() && !q.several && (free_.value_or(-1) < 0 || now_ - *free_ > 1000)) {
+        yields = free_.value_or(-1) >= 0;
+        free_ = yields ? -now_ : now_;
         free_ends_ = now_ + 2500;
     }
     const bool is_full = !holders_.empty() && (alone_ || static_cast<std::int64_t>(holders_.size()) >= q.limit);
@@ -100,6 +100,11 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
         return 25;
     }
     const bool is_last = pause == 200;
+    const bool is_gap = holders_.empty() && free_ && now_ + *free_ < 25;
+    if (is_gap && q.waits() && line_.front().token != q.token) {
+        bells_.erase(q.token);
+        return pause;
+    }
     admit(q.token);
     if (find(q.token) == 1) {
         return {};

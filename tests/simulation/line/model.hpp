@@ -79,7 +79,7 @@ private:
     std::map<std::string, std::int64_t> holders_; // with the end of each lease
     std::vector<place> line_;                     // sorted
     std::map<std::string, bell> bells_;
-    std::optional<std::int64_t> free_; // when clients that only poll had their last chance
+    std::optional<std::int64_t> free_; // the field of that name: negative after a gap for clients that poll
     std::int64_t free_ends_ = 0;
     bool is_overtaken_ = false;
 };

@@ -2,6 +2,7 @@
 //
 // A release frees the lock, whatever the server refuses and whatever the lock's side keys hold, and leaves alone what belongs to others.
 // This needs a real server, because the simulated one has no users and no memory.
+#include "distlock/protocol/holder.hpp"
 #include "distlock/protocol/queued.hpp"
 
 #include "simulation/redis/real_client.hpp"
@@ -12,6 +13,7 @@
 #include <chrono>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace distlock::simulation {
 namespace {
@@ -157,6 +159,41 @@ TEST_F(LineRefusals, a_foreign_key_under_the_locks_name_stays_as_it_is) {
         EXPECT_EQ(admin.execute({"DUMP", "k"}), before) << command;
         EXPECT_FALSE(exists(waiting)) << command;
     }
+}
+
+TEST_F(LineRefusals, so_does_a_sorted_set_whose_members_resemble_tokens) {
+    for (const auto& member : {other, "user:" + other, other + "01234567"}) {
+        admin.execute({"DEL", "k"});
+        admin.execute({"ZADD", "k", "1", member});
+        if (member != other) {
+            admin.execute({"EXPIRE", "k", "600"});
+        }
+        EXPECT_EQ(asks(me), verdict::refused) << member;
+        EXPECT_TRUE(admin.execute({"EVAL", protocol::holder::ask_script.text, "1", "k"}).is_error()) << member;
+        EXPECT_EQ(admin.execute({"ZCARD", "k"}), reply::integer(1)) << member;
+    }
+}
+
+TEST_F(LineRefusals, a_foreign_key_does_not_keep_the_other_locks_from_being_released) {
+    const queued both{std::vector<std::string>{"k", "l"}, {}};
+    ASSERT_EQ(both.acquired(ask(both, me)), verdict::yes);
+    admin.execute({"DEL", "k"});
+    admin.execute({"LPUSH", "k", "mine"});
+    EXPECT_EQ(release(admin, both, me), verdict::taken);
+    EXPECT_TRUE(exists("k"));
+    EXPECT_FALSE(exists("l"));
+}
+
+TEST_F(LineRefusals, a_lease_that_was_adopted_from_a_reader_is_released_as_a_readers) {
+    ASSERT_EQ(lock.acquired(ask({"k", {}, queued::readers}, me)), verdict::yes);
+    queued taker{"k", {}, queued::alone};
+    command adopts;
+    taker.adopt(adopts, "k", me, 60s);
+    command releases;
+    taker.release(releases, "k", me, 1s);
+    releases.send_whole_text();
+    EXPECT_EQ(admin.execute(releases.argv()), reply::integer(1));
+    EXPECT_LT(admin.execute({"PTTL", "k"}).as_integer(), 2'000);
 }
 
 } // namespace
