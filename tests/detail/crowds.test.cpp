@@ -29,6 +29,15 @@ TEST(Crowds, one_for_each_key_has_the_turn) {
     EXPECT_TRUE(has_turn(other));
 }
 
+TEST(Crowds, remembers_which_key_was_contended) {
+    all waiting;
+    waiting.note_contended("a", true);
+    EXPECT_TRUE(waiting.was_contended("a"));
+    EXPECT_FALSE(waiting.was_contended("b"));
+    waiting.note_contended("a", false);
+    EXPECT_FALSE(waiting.was_contended("a"));
+}
+
 TEST(Crowds, who_has_waited_for_longest_is_next) {
     all waiting;
     std::optional<all::place> first;

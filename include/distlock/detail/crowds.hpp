@@ -5,7 +5,9 @@
 #include "distlock/detail/sleeper.hpp"
 
 #include <algorithm>
+#include <array>
 #include <atomic>
+#include <cstddef>
 #include <mutex>
 #include <stop_token>
 #include <string_view>
@@ -22,6 +24,18 @@ public:
 
     /// How long the server's latest answer to one of them took. A thread that has waited behind others has no answer of its own to judge by.
     std::atomic<lease_clock::duration> latest_answer{lease_clock::duration::zero()};
+
+    /// Whether the last thread that asked for this key had to wait. Only a hint: keys that share a slot push each other out.
+    /// @{
+    bool was_contended(std::string_view key) const noexcept {
+        const auto hash = std::hash<std::string_view>{}(key);
+        return contended_[hash % contended_.size()] == hash;
+    }
+    void note_contended(std::string_view key, bool is) noexcept {
+        const auto hash = std::hash<std::string_view>{}(key);
+        contended_[hash % contended_.size()] = is ? hash : 0;
+    }
+    /// @}
 
     /// A thread's place among them, until it has the lock or gives up.
     class place {
@@ -84,6 +98,7 @@ private:
 
     typename Clock::monitor monitor_;
     std::vector<place*> places_;
+    std::array<std::atomic<std::size_t>, 64> contended_{};
 };
 
 } // namespace distlock::detail

@@ -69,9 +69,9 @@ local function hold(who, together, ttl)
   trim()
 end
 
-local function leave(who)
+local function leave(who, is_called)
   call('zrem', waiting, who)
-  call('hdel', asked, who, 'seen')
+  call('hdel', asked, who, (is_called or pcall_('exists', waiting) ~= 1) and 'seen' or who)
 end
 
 -- The first (0) or last (-1) in the line: its token, its limit, and how fast it responds. Removes clients that have stopped asking.
@@ -100,7 +100,7 @@ local function admit()
   for _ = 1, 50 do
     local who, together, responds = waiter(0)
     if not who or holders >= together then return end
-    leave(who)
+    leave(who, true)
     if who == token or ring(who, 0) then
       hold(who, together, responds)
       ours = ours or who == token
@@ -175,15 +175,15 @@ if op ~= 'ask' then
   return op == 'extend' and 1 or {ms, fence}
 end
 
--- True for 10 s after the lock has changed hands although nobody has left the line: then the holder has used SET NX, and may wake nobody.
+-- Returns when the lock has changed hands although nobody was called, or 0. Then the holder has used SET NX, and may wake nobody.
 -- If its value is no token, it may always be the same, so a later end of the lease counts as a change too.
-local function is_overtaken(left)
-  if type(held) ~= 'string' or held == 'released' then return end
+local function overtaken_at(left)
+  if type(held) ~= 'string' or held == 'released' then return 0 end
   local holder, ends = held:sub(1, 100), left < 0 and 0 or now + left
   local at, ended, before = (call('hget', asked, 'seen') or ''):match('(%d+) (%d+) (.*)')
   if at and (holder ~= before or ends > ended + 5 and not holder:find(any_token)) then at = now end
   call('hset', asked, 'seen', (at or 0) .. ' ' .. ends .. ' ' .. holder)
-  return at and now - at < 10000
+  return tonumber(at or 0)
 end
 
 local limit, waited, responds = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6])
@@ -229,10 +229,12 @@ for i = 1, #KEYS, step do
         leave(token)
         admit() -- those behind us may enter where we could not
       else
-        -- The first and the last also ask when the current lease ends. Beside clients that wake nobody they poll, at uneven intervals.
+        -- The first and the last also ask when the current lease ends. Beside clients that wake nobody they poll: at uneven intervals,
+        -- which grow slowly while the same client keeps the lock.
         if last or waiter(0) == token then
           local left = call('pttl', lock)
-          if is_overtaken(left) then pause = 10 + now % 11 end
+          local at = overtaken_at(left)
+          if at > 0 then pause = math.min(pause, 10 + now % 11 + math.floor(math.abs(now - at) / 4000)) end
           if left >= 0 then pause = math.min(pause, left + 1) end
         end
         -- An old call is of no use any more. If the server refuses this key, nobody can be woken, and everybody has to ask often.
@@ -264,6 +266,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "200df1c9d94766f90cda49807051723b0c364473"};
+inline constexpr script line_script{line_text.text(), "590ff1c910896e6a50910849c9de0cb27f91edf3"};
 
 } // namespace distlock::protocol

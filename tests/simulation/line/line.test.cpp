@@ -133,13 +133,19 @@ TEST_F(Line, a_waiter_finds_the_short_gaps_between_clients_that_only_use_set_nx)
     }
 }
 
-TEST_F(Line, a_waiter_asks_seldom_while_one_owner_keeps_the_lock_and_leaves_nothing_behind) {
+TEST_F(Line, an_overtaken_waiter_slows_down_while_one_owner_keeps_the_lock_and_leaves_nothing_behind) {
     simulated_.run({"SET", "k", "the owner before", "PX", "60000"});
     EXPECT_EQ(ask(me), 200);
-    for (int ms = 0; ms < 12'000; ms += 200, redis_.advance(200'000)) {
+    std::vector<std::int64_t> pauses;
+    for (int second = 0; second < 800; ++second) {
         simulated_.run({"SET", "k", other, "PX", "60000"}); // renewed
-        EXPECT_EQ(ask(me) == 200, ms >= 10'000) << ms;
+        pauses.push_back(ask(me));
+        ask("impatient");
+        second % 2 == 0 ? release("impatient") : run_line("release", "impatient", "0");
+        redis_.advance(1'000'000);
     }
+    EXPECT_LE(pauses[20], 25);
+    EXPECT_EQ(pauses.back(), 200);
     release(me);
     EXPECT_EQ(redis_.live_keys(), std::vector<std::string>{"k"});
 }
@@ -220,7 +226,7 @@ TEST_F(Line, notices_planted_mistakes) {
              mistake{"a side key stays for ever", "if is_new then call('pexpire', asked, 2500) end", ""},
              mistake{"a bell stays for ever", "pcall_('pexpire', bell, pause + 1000) == 1", "true"},
              mistake{"the last in the line does not look", "stay(200)", "stay(1000)"},
-             mistake{"waiters poll although nobody has overtaken them", "asked, who, 'seen')", "asked, who)"},
+             mistake{"waiters poll although nobody has overtaken them", "leave(who, true)", "leave(who)"},
              mistake{"one of several locks is extended", "if not ours then return holders == alone and -1 or 0 end",
                      ""},
              mistake{"locks are not kept while waiting for others", "if #KEYS > step and waited >= 0 then",
@@ -232,8 +238,8 @@ TEST_F(Line, notices_planted_mistakes) {
                      "if held and not shared then"},
              mistake{"a short one as well", "held == ARGV[1] and", "held and"},
              mistake{"a short one leaves the others waiting", "redis.pcall('exists', ARGV[2]) == 0", "true"},
-             mistake{"who gives up stays in an exclusive line", "try('zrem', line, me)\ntry('hdel', asked, me, 'seen')",
-                     ""},
+             mistake{"who gives up stays in an exclusive line",
+                     "try('zrem', line, me)\ntry('hdel', asked, me, try('exists', line) ~= 1 and 'seen' or me)", ""},
              mistake{"the lock is handed to the dead", "alive and tonumber(alive) >", "0 <"},
              mistake{"who gives up beside readers calls nobody", "if answer == -1 then", "if held then"},
              mistake{"the next client is not woken", "call('rpush', line .. '.' .. who, 0)", ""},

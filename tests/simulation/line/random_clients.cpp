@@ -210,9 +210,8 @@ private:
         for (std::size_t i = 0; i < who.locks.size(); ++i) {
             auto& lock = locks_[who.locks[i]];
             if (auto pause = lock.ask(q)) {
-                if (const auto soon = 10 + now_ / 1000 % 11;
-                    lock.is_overtaken() && got.is_array() && got.elements().at(1).is_integer(soon)) {
-                    pause = std::min(*pause, soon);
+                if (lock.is_overtaken() && got.is_array()) {
+                    pause = std::min(*pause, std::max<std::int64_t>(got.elements().at(1).as_integer(), 10));
                 }
                 expect("ask", shown(got), "[0 " + std::to_string(*pause) + ' ' + std::to_string(i + 1) + " ]");
                 who.asked = step_;

@@ -52,7 +52,9 @@ const registered_mistakes all{
     {"handed_over_without_a_new_number",
      "fair_lock",
      {"fence = math.max(us, fence + 1)", "fence = fence > 0 and fence or us"}},
-    {"does_not_leave", "fair_lock", {"try('zrem', line, me)\ntry('hdel', asked, me, 'seen')", ""}},
+    {"does_not_leave",
+     "fair_lock",
+     {"try('zrem', line, me)\ntry('hdel', asked, me, try('exists', line) ~= 1 and 'seen' or me)", ""}},
     {"released_by_anybody", "fair_lock", {"if held == me then", "if held and not shared then"}},
     {"handed_to_nobody", "fair_lock", {"return call('set', lock, who, 'PX', responds)", "return"}},
     // Several owners, and several keys.
