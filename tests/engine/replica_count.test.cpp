@@ -110,5 +110,19 @@ TEST_F(ReplicaCount, for_a_busy_lock_is_not_taken_for_the_reply_to_the_next_atte
     conn.expect(del(same_as(token))).answers(yes());
 }
 
+TEST_F(ReplicaCount, after_an_error_reply_is_not_taken_for_the_next_grant) {
+    replicated_pipeline conn;
+    auto options = on_a_replica();
+    options.fenced = true;
+    plain_lock<replicated_pipeline> fenced{conn, "k", options};
+    for (const auto& answer : {reply::error("NOREPLICAS"), reply::error("READONLY"), reply::integer(1'700'000)}) {
+        conn.expect_any("EVAL").answers(answer);
+        conn.expect(wait()).answers(reply::integer(1));
+    }
+    fenced.lock();
+    EXPECT_EQ(fenced.fence(), 1'700'000U);
+    conn.expect(del(any())).answers(yes());
+}
+
 } // namespace
 } // namespace distlock::test
