@@ -10,6 +10,7 @@
 #include "distlock/protocol/queued.hpp"
 
 #include <functional>
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
@@ -190,6 +191,39 @@ TEST_F(BareLease, the_destructor_leaves_the_watchdog_and_releases_what_its_last_
     redis.expect(del("again")).answers(yes());
     lease.reset();
     EXPECT_EQ(watchdog.log, (strings{"add", "remove", "forget"}));
+}
+
+TEST_F(BareLease, the_destructor_releases_what_the_notice_of_a_loss_has_locked) {
+    auto& dying = *lease;
+    grant(dying);
+    manual_clock::advance(10s);
+    owner.once = [&] { grant(dying, "again"); };
+    redis.expect(del("t")).answers(gone());
+    redis.expect(del("again")).answers(yes());
+    lease.reset();
+}
+
+TEST_F(BareLease, a_whole_lock_still_works_in_its_last_notice_and_leaves_no_key) {
+    struct mortal_policy : retry::sleep {
+        std::shared_ptr<int> life;
+    };
+    const auto life = std::make_shared<int>();
+    {
+        redis_lock<scripted_connection, mortal_policy, manual_clock> dying{
+            blocking, "k", {.ttl = 10s, .observe = &owner}, mortal_policy{retry::sleep{1ms}, life}};
+        for (int i = 0; i < 2; ++i) {
+            blocking.expect_any("SET");
+            blocking.expect_any("EVALSHA").answers(yes());
+        }
+        dying.lock();
+        owner.once = [&] {
+            ASSERT_EQ(life.use_count(), 2) << "a part of the lock is destroyed already";
+            manual_clock::advance(1s);
+            dying.lock();
+        };
+    }
+    EXPECT_GT(blocking.calls().back().deadline, manual_clock::now());
+    EXPECT_EQ(owner.releases, 1) << "another notice could lock once more";
 }
 
 TEST_F(BareLease, owes_the_token_of_a_grant_that_the_watchdog_cannot_take) {
