@@ -108,11 +108,15 @@ TEST_F(Ballot, does_not_keep_split_votes_beyond_its_patience_for_a_master_that_c
     a.answers(ok);
     b.answers(busy);
     c.connects_in(1h);
+    EXPECT_EQ(time_for(acquire), patience + 5ms);
+}
+
+TEST_F(Ballot, does_not_wait_if_its_patience_has_ended_since_it_last_looked) {
     ballot->begin(acquire, manual_clock::now() + 10s);
-    while (!ballot->go_on()) {
-        manual_clock::advance(1ms);
-    }
-    EXPECT_EQ(manual_clock::elapsed(), patience + 5ms);
+    EXPECT_FALSE(ballot->go_on());
+    manual_clock::advance(patience + 1ms);
+    ballot->wait();
+    EXPECT_EQ(manual_clock::elapsed(), patience + 1ms);
 }
 
 TEST_F(Ballot, waits_for_a_connection_that_can_save_an_extension) {
@@ -208,6 +212,30 @@ TEST_F(Ballot, stops_restoring_at_the_deadline) {
     c.answers(no_key);
     EXPECT_EQ(time_for(extension, 40ms), 40ms);
     EXPECT_EQ(answer, done);
+}
+
+TEST_F(Ballot, on_an_extension_waits_for_a_silent_master_until_it_is_late) {
+    for (const auto expected : {patience, 0ms}) {
+        two_answer(done);
+        EXPECT_EQ(time_for(extension), expected);
+    }
+}
+
+TEST_F(Ballot, on_an_extension_counts_the_silence_of_a_master_from_its_last_reply) {
+    two_answer(ok);
+    c.answers(ok, 30ms);
+    time_for(acquire);
+    two_answer(done);
+    EXPECT_EQ(time_for(extension), 30ms + patience);
+}
+
+TEST_F(Ballot, does_not_spin_while_it_restores_after_a_stop) {
+    two_answer(done);
+    ballot->begin(extension, manual_clock::now() + 10s);
+    EXPECT_FALSE(ballot->go_on());
+    request_stop();
+    ballot->wait();
+    EXPECT_EQ(manual_clock::elapsed(), patience);
 }
 
 TEST_F(Ballot, restores_nothing_without_a_majority) {

@@ -87,8 +87,9 @@ public:
             each.go_on(*command_);
         }
         const auto now = Clock::now();
+        looked_at_ = now;
         if (stage_ == stage::voting &&
-            (votes_.is_decided(*command_, open()) || now >= deadline_ || now >= stops_at())) {
+            (votes_.is_decided(*command_, open(now)) || now >= deadline_ || now >= stops_at())) {
             stage_ = stage::last_moment;
             until_ = std::min(deadline_, now + lease_clock::duration{longest_moment});
         }
@@ -107,12 +108,15 @@ public:
     void wait() {
         using waited_for = std::remove_reference_t<typename channel<Conn>::type>;
         waiting_.clear();
-        auto until = stage_ == stage::last_moment ? until_ : std::min(deadline_, stops_at());
+        auto until = stage_ == stage::last_moment ? until_
+                     : stage_ == stage::voting    ? std::min(deadline_, stops_at())
+                                                  : deadline_;
         for (auto& each : masters_) {
             if (each.is_asked() || each.is_connecting()) {
                 waiting_.push_back(&each.connection());
             }
-            if (const auto limit = waits_until(each); limit > Clock::now()) {
+            // A limit that has passed since go_on() still counts, because go_on() has not acted on it.
+            if (const auto limit = waits_until(each); limit > looked_at_) {
                 until = std::min(until, limit);
             }
         }
@@ -175,25 +179,26 @@ private:
     }
 
     /// Returns how many masters may still answer in time.
-    std::size_t open() const {
-        const auto now = Clock::now();
-        const auto yes = votes_.count(vote::state::yes);
-        const auto no = votes_.count(vote::state::no);
-        // If we hold some votes but cannot win, finish early and give them back, because other contenders need them.
-        const bool is_answered = yes + no >= votes_.needed() && !protocol::redlock::extends(*command_);
-        const auto longest = is_answered ? begun_ + lease_clock::duration{patience_} : time_point::max();
-        return static_cast<std::size_t>(std::ranges::count_if(
-            masters_, [&](const auto& each) { return now < std::min(longest, waits_until(each)); }));
+    std::size_t open(time_point now) const {
+        return static_cast<std::size_t>(
+            std::ranges::count_if(masters_, [&](const auto& each) { return now < waits_until(each); }));
     }
     /// Returns until when to wait for a master, or a time in the past if we do not wait for it.
     time_point waits_until(const voter<Conn, Clock>& one) const noexcept {
-        if (one.is_asked()) {
-            return one.answers_by();
+        if (stage_ == stage::restoring) {
+            return one.is_asked() ? one.late_at() : time_point{};
         }
-        const bool has_nothing_to_release = protocol::redlock::gives_back(*command_) && !one.may_hold() &&
-                                            votes_.count(vote::state::yes) + votes_.count(vote::state::no) > 0;
+        const auto answers = votes_.count(vote::state::yes) + votes_.count(vote::state::no);
+        // Once most masters have answered, the others get no extra time for connecting. We could still win with their votes, but
+        // meanwhile we would keep ours from other contenders. An extension does wait, because the lease depends on it.
+        const bool is_answered = answers >= votes_.needed() && !protocol::redlock::extends(*command_);
+        const auto longest = is_answered ? begun_ + lease_clock::duration{patience_} : time_point::max();
+        if (one.is_asked()) {
+            return std::min(longest, one.answers_by());
+        }
+        const bool has_nothing_to_release = protocol::redlock::gives_back(*command_) && !one.may_hold() && answers > 0;
         const auto rest = std::max<lease_clock::duration>(patience_, longest_connecting - one.waited_for());
-        return one.is_connecting() && !has_nothing_to_release ? begun_ + rest : time_point{};
+        return one.is_connecting() && !has_nothing_to_release ? std::min(longest, begun_ + rest) : time_point{};
     }
 
     /// Whether to wait a little more for masters that are still connecting, because more votes are better. A master that stays away gets
@@ -241,7 +246,8 @@ private:
     protocol::command* command_ = nullptr;
     time_point begun_{};
     time_point deadline_{};
-    time_point until_{}; // when the last moment is over
+    time_point looked_at_{}; // when go_on() last checked the time limits
+    time_point until_{};     // when the last moment is over
     std::vector<std::remove_reference_t<typename channel<Conn>::type>*> waiting_{};
     stage stage_ = stage::over;
     reply result_{};

@@ -66,10 +66,11 @@ public:
     bool is_connecting() const noexcept { return vote_.is == vote::state::to_be_asked && connecting_; }
     /// For how long earlier rounds have waited for the connection.
     duration waited_for() const noexcept { return waited_for_; }
-    /// When its answer is late.
+    /// Until when its vote in this round is waited for.
     time_point answers_by() const noexcept { return asked_at_ + patience_; }
-    /// True if it has owed us a reply for longer than `patience`, maybe since an earlier round.
-    bool is_late() const noexcept { return conn_.received() < conn_.sent() && Clock::now() - owes_since_ > patience_; }
+    /// When it will have owed us its next reply for `patience`. That may be the reply to an earlier round.
+    time_point late_at() const noexcept { return owes_since_ + patience_; }
+    bool is_late() const noexcept { return conn_.received() < conn_.sent() && Clock::now() >= late_at(); }
 
     /// Whether it may hold our lock.
     bool may_hold() const noexcept { return vote_.may_hold; }
