@@ -246,6 +246,16 @@ TEST_F(Voter, entrusts_a_release_to_the_connection_even_while_connecting_if_it_m
     EXPECT_EQ(times_entrusted(release, 1s), 1);
 }
 
+TEST_F(Voter, sends_a_release_once_it_is_connected_if_the_connection_cannot_be_entrusted_with_it) {
+    ask(acquire, ok);
+    master.connects_in(3ms);
+    EXPECT_EQ(ask(release, done), state::to_be_asked);
+    manual_clock::advance(3ms);
+    voter.go_on(release);
+    EXPECT_EQ(vote.is, state::yes);
+    EXPECT_EQ(master.sent(), 2U);
+}
+
 TEST_F(Voter, restores_a_lost_key_and_then_extends_it_in_each_round) {
     for (int round = 0; round < 2; ++round) {
         ask(extension, no_key);

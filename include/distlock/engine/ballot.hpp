@@ -135,10 +135,7 @@ public:
     bool is_split() const noexcept { return is_split_; }
 
     /// The masters' connections can send a release again if necessary.
-    static constexpr bool can_hand_over =
-        requires(typename channel<Conn>::type c, std::span<const std::string_view> argv, std::error_code& ec) {
-        c.entrust(argv, time_point{}, ec);
-    };
+    static constexpr bool can_hand_over = voter<Conn, Clock>::entrusts;
     /// Sends a release to all masters that may hold the lock, and does not wait for their answers.
     void hand_over(protocol::command& release) {
         begin(release, Clock::now());

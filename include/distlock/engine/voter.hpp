@@ -31,6 +31,9 @@ public:
     using duration = lease_clock::duration;
     using channel_type = typename channel<Conn>::type;
 
+    /// Its connection can send a release again if necessary.
+    static constexpr bool entrusts = exchange<Conn>::entrusts;
+
     /// `patience`: how long it may take to answer.
     voter(Conn& over, vote& its, duration patience)
         : conn_{over}
@@ -115,8 +118,8 @@ private:
             // Send the release over the existing stream before that is given up: a master that hangs will then read it after our earlier
             // commands.
             command.send_whole_text();
-            was_told_ = true;
             entrust(command, now, ec);
+            was_told_ = entrusts || ec != errc::unreachable;
             ticket_ = conn_.sent();
         } else if (!was_told_) {
             read_late_replies();
@@ -135,6 +138,7 @@ private:
         }
         const auto limit = now + std::chrono::milliseconds{5}; // sending takes no time unless the socket buffer is full
         if (!was_told_) {
+            ec.clear();
             teach(command);
             gives_back ? entrust(command, limit, ec) : conn_.send(command.argv(), limit, ec);
         }
@@ -158,7 +162,7 @@ private:
     }
 
     void entrust(const protocol::command& release, time_point until, std::error_code& ec) {
-        if constexpr (requires { conn_.entrust(release.argv(), until, ec); }) {
+        if constexpr (entrusts) {
             conn_.entrust(release.argv(), until, ec);
         } else {
             conn_.send(release.argv(), until, ec);
