@@ -198,6 +198,18 @@ TEST_F(Voter, sends_no_acquire_to_a_master_that_is_late) {
     EXPECT_EQ(master.sent(), 3U);
 }
 
+TEST_F(Voter, gives_a_master_new_time_for_what_it_owes_when_it_is_connected_again) {
+    ask(release);
+    for (const bool is_down : {false, true}) {
+        master.is_down = is_down;
+        master.connects_in(1s);
+        ask(acquire);
+        master.is_down = false;
+        manual_clock::advance(1s);
+        EXPECT_EQ(ask(acquire), state::asked);
+    }
+}
+
 TEST_F(Voter, sends_the_text_of_a_script_once_for_each_connection) {
     const auto expect_text_once = [&](const char* when) {
         for (const auto* const expected : {"EVAL", "EVALSHA"}) {

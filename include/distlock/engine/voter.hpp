@@ -66,7 +66,9 @@ public:
 
     bool is_asked() const noexcept { return vote_.is == vote::state::asked; }
     /// True if the command could not be sent yet, because the connection is still being made.
-    bool is_connecting() const noexcept { return vote_.is == vote::state::to_be_asked && connecting_; }
+    bool is_connecting() const noexcept {
+        return vote_.is == vote::state::to_be_asked && readiness_ == readiness::later;
+    }
     /// For how long earlier rounds have waited for the connection.
     duration waited_for() const noexcept { return waited_for_; }
     /// Until when its vote in this round is waited for.
@@ -124,11 +126,13 @@ private:
         } else if (!was_told_) {
             read_late_replies();
         }
-        const auto is_ready = conn_.ready(now);
-        connecting_ = is_ready == readiness::later;
-        if (is_ready != readiness::now) {
-            cannot_send(connecting_ ? vote::state::to_be_asked : vote::state::not_sent);
+        const auto before = std::exchange(readiness_, conn_.ready(now));
+        if (readiness_ != readiness::now) {
+            cannot_send(readiness_ == readiness::later ? vote::state::to_be_asked : vote::state::not_sent);
             return;
+        }
+        if (before != readiness::now) {
+            owes_since_ = now; // unanswered releases may only just have been sent again, over the new connection
         }
         waited_for_ = {};
         // A master that hangs runs all commands it was sent as soon as it goes on. So do not send it one acquire after another.
@@ -245,7 +249,7 @@ private:
     channel_type conn_;
     vote& vote_;
     const duration patience_;
-    bool connecting_ = false;
+    readiness readiness_ = readiness::now; // what the connection said last
     duration waited_for_{0};
     time_point asked_at_{};
     time_point owes_since_{}; // since when it owes us the next reply
