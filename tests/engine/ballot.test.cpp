@@ -8,6 +8,7 @@
 #include <array>
 #include <chrono>
 #include <optional>
+#include <span>
 #include <stop_token>
 #include <string>
 #include <system_error>
@@ -276,6 +277,32 @@ TEST_F(Ballot, hands_over_a_release_without_waiting) {
     for (const auto* const each : masters) {
         EXPECT_EQ(each->sent(), 1U);
     }
+}
+
+struct settling_master : fake_master {
+    bool settle_releases(time_point until) {
+        time_to_settle = until - manual_clock::now();
+        if (is_down) {
+            manual_clock::sleep_until(until);
+        }
+        return !is_down;
+    }
+    static void wait_any(std::span<settling_master* const>, time_point) {}
+
+    duration time_to_settle{};
+};
+
+TEST_F(Ballot, settles_releases_at_all_masters_even_if_the_first_is_silent) {
+    static_assert(!detail::exchange<ballot_type>::settles_releases);
+    std::array<settling_master, 3> all;
+    detail::ballot<settling_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, patience};
+    detail::exchange<decltype(over)> of_watchdog{over};
+    EXPECT_TRUE(of_watchdog.settle_releases(manual_clock::now() + 90ms));
+    all[0].is_down = true;
+    EXPECT_FALSE(of_watchdog.settle_releases(manual_clock::now() + 90ms));
+    EXPECT_EQ(all[0].time_to_settle, 30ms);
+    EXPECT_EQ(all[1].time_to_settle, 30ms);
+    EXPECT_EQ(all[2].time_to_settle, 60ms);
 }
 
 TEST_F(Ballot, drops_all_connections) {

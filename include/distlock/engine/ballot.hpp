@@ -4,6 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
 #include "distlock/detail/exchange_time.hpp"
+#include "distlock/engine/exchange.hpp"
 #include "distlock/engine/voter.hpp"
 #include "distlock/engine/votes.hpp"
 #include "distlock/error.hpp"
@@ -143,6 +144,18 @@ public:
             each.go_on(release);
         }
         stage_ = stage::over;
+    }
+
+    /// See exchange. Each master gets a share of the time, so that a silent one does not use it all.
+    bool settle_releases(time_point until) requires(exchange<Conn>::settles_releases) {
+        bool are_settled = true;
+        auto left = std::ssize(masters_);
+        for (auto& each : masters_) {
+            const auto now = Clock::now();
+            const auto share = (std::max(until, now) - now) / left--;
+            are_settled = each.connection().settle_releases(now + share) && are_settled;
+        }
+        return are_settled;
     }
 
     /// From now on a requested stop ends the wait for replies. `stop` must live until the next call; nullptr: no stop.
