@@ -230,6 +230,20 @@ TEST_F(Election, asks_for_votes_that_outlast_two_of_the_slowest_answers_of_earli
                                   "acquire for 30000, rank -1 for 340"}));
 }
 
+TEST_F(Election, forgets_a_slow_answer_with_the_next_grant) {
+    masters.plan = {busy.after(300ms), granted, done, done, busy, granted, done};
+    lock.lock();
+    lock.unlock();
+    lock.lock();
+    EXPECT_EQ(masters.ranks, (std::vector{-1, 0, -1, 48}));
+}
+
+TEST_F(Election, still_rises_in_rank_after_it_was_paused_during_a_grant) {
+    masters.plan = {busy, granted.after(6s), {reply::integer(0)}, done, granted, done};
+    lock.lock();
+    EXPECT_EQ(masters.ranks.back(), 4096);
+}
+
 TEST_F(Election, does_not_count_a_pause_as_time_without_an_answer) {
     elected_lock impatient{masters, {.give_up_after = 1s}};
     masters.plan = {busy, busy, busy, granted, done};

@@ -65,6 +65,9 @@ private:
         }
         was_busy_ = met == outcome::busy;
         slowest_answer_ = std::max(slowest_answer_, pace.slowest_answer());
+        if (met == outcome::granted) { // otherwise one slow answer would keep our rank low for ever
+            slowest_answer_ = std::min(slowest_answer_, latest_grant_);
+        }
         return met;
     }
 
@@ -111,8 +114,9 @@ private:
         if (is_waiting_) {
             has_place_ = true;
             // The longer we wait, the higher our rank. It rises in steps, so that all masters can hear of it and grant the lock before the next one.
-            const auto step =
-                static_cast<std::int64_t>(std::bit_ceil(static_cast<std::uint64_t>(8 * answer.count() + 10)));
+            constexpr std::uint64_t longest_step = 4096; // a very slow answer rather means that this process was paused
+            const auto step = static_cast<std::int64_t>(
+                std::min(std::bit_ceil(static_cast<std::uint64_t>(8 * answer.count() + 10)), longest_step));
             const auto waited = std::chrono::floor<milliseconds>(now - wants_it_since_).count();
             rank_ = waited - waited % step;
         }
@@ -121,14 +125,14 @@ private:
     }
 
     outcome confirm(const grant& got, lease_clock::time_point deadline, std::error_code& ec) override {
+        const auto now = Clock::now();
+        latest_grant_ = now - got.sent;
         if (!this->protocol_.fenced() && !has_rivals()) {
             return outcome::granted;
         }
-        const auto now = Clock::now();
-        const auto took = now - got.sent;
-        slowest_answer_ = std::max(slowest_answer_, took);
+        slowest_answer_ = std::max(slowest_answer_, latest_grant_);
         // The grant may have taken nearly all the time.
-        deadline = std::max(deadline, now + std::max(2 * took, shortest_exchange));
+        deadline = std::max(deadline, now + std::max(2 * latest_grant_, shortest_exchange));
         protocol::command command;
         this->protocol_.confirm(command, this->key_, this->token_, this->options_.ttl, got.fence);
         const auto answer = this->server_.call(command, std::min(deadline, validity(got.sent, this->options_.ttl)), ec);
@@ -165,6 +169,7 @@ private:
     std::int64_t rank_ = -1;
     milliseconds moment_{0};                  // how long the masters keep his votes and his place
     lease_clock::duration slowest_answer_{0}; // a quorum may be farther away than the masters that find the lock busy
+    lease_clock::duration latest_grant_{0};   // how long a quorum took for it
 };
 
 } // namespace distlock::detail
