@@ -244,6 +244,15 @@ TEST_F(Election, still_rises_in_rank_after_it_was_paused_during_a_grant) {
     EXPECT_EQ(masters.ranks.back(), 4096);
 }
 
+TEST_F(Election, keeps_its_place_for_more_than_a_second_only_if_it_asks_that_seldom_again_and_again) {
+    elected_lock slow{masters, {}, 3200ms};
+    masters.plan = {busy, busy, busy, granted, done};
+    slow.lock();
+    EXPECT_EQ(masters.log,
+              (lines{first_question, "acquire for 1000, rank 3200 for 1000", "acquire for 2200, rank 6400 for 2200",
+                     "acquire for 3400, rank 9600 for 3400", confirmation}));
+}
+
 TEST_F(Election, does_not_count_a_pause_as_time_without_an_answer) {
     elected_lock impatient{masters, {.give_up_after = 1s}};
     masters.plan = {busy, busy, busy, granted, done};

@@ -108,8 +108,11 @@ private:
             wants_it_since_ = pace.begun();
         }
         asked_at_ = now;
-        // Long enough for the next question, or the confirmation.
-        moment_ = std::max(2 * answer, since_last) + milliseconds{200};
+        // Long enough for the next question, or the confirmation. If we die, the others lose this time, and a single long gap may only
+        // mean that this process was paused. So beyond a second it grows step by step.
+        const auto two_answers = std::min(2 * answer, this->options_.ttl);
+        const auto longest = std::max(milliseconds{800}, 2 * moment_);
+        moment_ = std::min(std::max(two_answers, since_last), longest) + milliseconds{200};
         rank_ = -1;
         if (is_waiting_) {
             has_place_ = true;
