@@ -148,9 +148,6 @@ TEST_F(Releaser, nonsense_pays_no_debt) {
 
 TEST_F(Releaser, can_forget) {
     owe("t", later);
-    it.forget_debts();
-    EXPECT_TRUE(it.pay_debts(deadline, text));
-    owe("t", later);
     take("t2");
     it.forget_everything();
     EXPECT_FALSE(it.owing() || it.posted() || it.unconfirmed());

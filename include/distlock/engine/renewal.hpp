@@ -110,7 +110,7 @@ public:
         if (std::exchange(renewed_, false) && notices_.wanted()) {
             news.renewed = left;
         }
-        if (!warned_ && options_.danger_zone > milliseconds::zero() && left <= options_.danger_zone) {
+        if (!warned_ && left <= options_.danger_zone) {
             warned_ = true;
             news.endangered = left;
         }

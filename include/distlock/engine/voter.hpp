@@ -122,7 +122,6 @@ private:
             command.send_whole_text();
             entrust(command, now, ec);
             was_told_ = entrusts || ec != errc::unreachable;
-            ticket_ = conn_.sent();
         } else if (!was_told_) {
             read_late_replies();
         }
@@ -226,7 +225,6 @@ private:
             const auto remedy = protocol::remedy_for(answer->text());
             if (remedy == protocol::remedy::whole_text && code_ != nullptr) {
                 taught_.clear();
-                vote_.is = vote::state::to_be_asked;
                 send(command);
                 return is_asked();
             }

@@ -85,10 +85,10 @@ public:
         }
         const bool grants = protocol::redlock::grants(asked);
         // If the votes are split between several contenders, none of them has a quorum. That counts as busy too.
-        if (size() - no < needed() || (grants && no > 0 && yes + no >= needed())) {
+        if (size() - no < needed() || (grants && yes + no >= needed())) {
             return negative_answer();
         }
-        if (refused > 0 && size() - no - refused < needed() && (grants || yes == 0 || names_holder(asked))) {
+        if (size() - no - refused < needed() && (grants || yes == 0 || names_holder(asked))) {
             const auto first = std::ranges::find(all, vote::state::refused, &vote::is);
             return reply::error(first->answer.text() + " (" + table + ')');
         }
