@@ -28,8 +28,9 @@
 
 namespace distlock::detail {
 
-/// Sends a lock's commands to several masters at once. A round ends as soon as a majority has answered or can no longer be reached, so a
-/// single silent master delays nobody. For one thread at a time.
+/// Sends a lock's commands to several masters at once. A round ends as soon as its result is certain, so a silent master does not
+/// delay a majority that agrees. Only an extension waits for it, until it has been silent for `patience`, because its key may have to be
+/// restored. For one thread at a time.
 template <parallel_connection Conn, clock_source Clock>
 class ballot {
 public:

@@ -59,7 +59,8 @@ private:
         if (met == outcome::granted) {
             has_place_ = false;
             asked_at_ = {};
-            name_.clear(); // among equals the first in the alphabet comes first, which must not always be the same
+            // Names decide between waiters of equal rank. Take a new one, so that the same client does not always win.
+            name_.clear();
         } else if (is_waiting_ && pace.still_waits(Clock::now())) {
             give_back(pace);
         }
@@ -104,7 +105,8 @@ private:
         is_waiting_ = is_deciding_ || (!is_first && pace.still_waits(now + 2 * pace.latest_answer()));
         const auto answer = std::chrono::ceil<milliseconds>(std::max(pace.slowest_answer(), slowest_answer_));
         const auto since_last = std::chrono::ceil<milliseconds>(is_first ? lease_clock::duration{0} : now - asked_at_);
-        if (is_first && now - asked_at_ > moment_) { // else the caller has given up just before, and keeps his rank
+        // A call right after one that gave up continues that wait, so that a loop of short waits rises in rank too.
+        if (is_first && now - asked_at_ > moment_) {
             wants_it_since_ = pace.begun();
         }
         asked_at_ = now;
@@ -170,7 +172,7 @@ private:
     bool has_place_ = false; // the masters may keep the lock for us
     // While the caller waits:
     std::int64_t rank_ = -1;
-    milliseconds moment_{0};                  // how long the masters keep his votes and his place
+    milliseconds moment_{0};                  // how long the masters keep our votes and our place
     lease_clock::duration slowest_answer_{0}; // a quorum may be farther away than the masters that find the lock busy
     lease_clock::duration latest_grant_{0};   // how long a quorum took for it
 };

@@ -206,7 +206,7 @@ private:
     time_point next_{};   // when the next renewal is due
     time_point sent_{};   // when the current or last renewal was sent
     time_point before_{}; // valid_until() before that renewal
-    milliseconds ttl_{0}; // that it asked for
+    milliseconds ttl_{0}; // the ttl that this renewal asked for
     loss_reason loss_ = loss_reason::none;
     bool renewed_ = false;
     bool warned_ = false;

@@ -172,20 +172,20 @@ private:
                 ballots_[i].masters.begin(command, deadline_);
             }
         }
-        for (exchange<Conn>* slowest = &server_; slowest != nullptr;) {
-            slowest = nullptr;
+        for (exchange<Conn>* undecided = &server_; undecided != nullptr;) {
+            undecided = nullptr;
             for (std::size_t i = 0; i < all.size(); ++i) {
                 auto& masters = ballots_[i].masters;
                 if (all[i].is_asked && masters.go_on()) {
                     std::error_code ec;
                     const auto answer = masters.result(ec);
                     ec ? no_answer(all[i], ec) : answered(all[i], answer, masters);
-                } else if (all[i].is_asked && slowest == nullptr) {
-                    slowest = &masters;
+                } else if (all[i].is_asked && undecided == nullptr) {
+                    undecided = &masters;
                 }
             }
-            if (slowest != nullptr) {
-                slowest->wait(); // all ballots use the same connections
+            if (undecided != nullptr) {
+                undecided->wait(); // all ballots use the same connections
             }
         }
     }

@@ -180,7 +180,7 @@ private:
             if (conn_.received() == before) {
                 break;
             }
-            owes_since_ = Clock::now(); // the next one, if any
+            owes_since_ = Clock::now(); // it has answered, so the time for its next reply begins now
         }
     }
 

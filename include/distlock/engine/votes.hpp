@@ -183,7 +183,8 @@ private:
         return reply::array(std::move(both));
     }
 
-    /// Returns the negative answer: -1 (another owner has the lock) if a master said so, otherwise the first one.
+    /// Returns the answer of the first master that said no; there has to be one. If that is 0 (no key) and another master said -1
+    /// (another owner has the lock), returns -1.
     reply negative_answer() {
         reply* common = nullptr;
         for (auto& each : all) {

@@ -33,7 +33,7 @@ public:
     // KEYS[1] the lock, KEYS[2] the fencing counter or the lock again, KEYS[3] who is next, ARGV[1] our token, ARGV[2] the ttl in ms,
     // ARGV[3] the name under which we wait, ARGV[4] our rank, or -1 if we do not wait, ARGV[5] how long to keep our place in ms, ARGV[6] 1 if fenced.
     // Returns the same as SET or, if fenced, the highest number that this master knows, not below its time in us. If another owner has the key,
-    // returns a negative number instead of nil: a hash of his token, which is the same at all masters.
+    // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters.
     // No client can be woken here, so waiters poll. But the lock is kept for the waiter with the highest rank, as long as it asks often enough.
     // Among equals the first name in the alphabet counts. All masters have to agree on who is next: otherwise each could vote for the client
     // nearest to it, again and again. So the rank comes from the client, and not from the time at which its question arrives.
@@ -61,11 +61,11 @@ local time = redis.call('time')
 return math.max(time[1] * 1000000 + time[2], last))",
                                                    "96dd77d7d513e9d228ca1277b9640965556aaa0f"};
 
-    /// Somebody who waits, as the masters see him.
+    /// A waiting client, as the masters see it.
     struct waiter {
-        std::string_view name;  ///< has to live as long
+        std::string_view name;  ///< not copied: the text must outlive the commands and the staying_next that use it
         std::int64_t rank = -1; ///< the same at all masters; -1: does not wait
-        milliseconds moment{1}; ///< how long his place is kept between two questions
+        milliseconds moment{1}; ///< how long its place is kept between two questions
     };
 
     void acquire_in_turn(command& out, std::string_view key, std::string_view token, milliseconds ttl,
