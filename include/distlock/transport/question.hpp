@@ -38,7 +38,6 @@ struct question {
         octets = is_asking ? "*1\r\n$6\r\nASKING\r\n" : "";
         append_command(octets, argv);
         replies = is_asking ? 2 : 1; // ASKING has its own
-        heard = 0;
         patience = longest_silence;
         is_release = takes_a_lock = was_refused = false;
         sent_at = {};

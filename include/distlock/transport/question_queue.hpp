@@ -61,10 +61,10 @@ public:
 
     // ---- sending
 
-    /// Lets releases be sent again that the server has refused 100 ms ago or earlier.
+    /// Queues all releases again that the server has refused, if the last of them was sent more than 100 ms ago.
     void repeat_refused(time_point now) noexcept {
         constexpr std::chrono::milliseconds moment{100};
-        if (!refused_.empty() && now - refused_at_ > moment) {
+        if (now - refused_at_ > moment) {
             unsent_.append(std::move(refused_));
         }
     }
@@ -141,7 +141,8 @@ public:
         const bool is_nonsense = ec == errc::protocol; // only the oldest got the invalid reply; the others got none
         while (!asked_.empty()) {
             auto each = asked_.take_first();
-            if (each->is_release) { // fails now: the reply to its next attempt may only show what this one did
+            if (each->is_release) {
+                // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
                 each->settle(ec, why, monitor_);
                 each->sent_at = {};
                 releases.push_back(std::move(each));
