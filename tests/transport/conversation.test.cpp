@@ -383,6 +383,13 @@ TEST_F(Conversation, a_release_does_not_wait_within_five_connect_timeouts_of_a_f
     }
 }
 
+TEST_F(Conversation, a_release_waits_for_a_connection_right_after_the_machine_has_started) {
+    const auto before = std::exchange(waiting_clock::time, lease_clock::time_point{1s});
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(time_to_send(ask_to_release()), 100ms);
+    waiting_clock::time = before;
+}
+
 TEST_F(Conversation, a_login_makes_it_forget_that_connecting_has_failed) {
     there.connecting = stream::progress::failed;
     with->ready({});
