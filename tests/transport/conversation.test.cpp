@@ -751,6 +751,16 @@ TEST_F(ConversationWithSentinels, ignores_their_answer_if_the_connection_has_end
     }
 }
 
+TEST_F(ConversationWithSentinels, searches_again_after_connecting_has_timed_out) {
+    with->drop(talk::any_stream);
+    there.connecting = stream::progress::pending;
+    searches = 0;
+    for (int i = 0; i < 5; ++i) {
+        EXPECT_EQ(with->ready(in(5s)), readiness::no);
+    }
+    EXPECT_EQ(searches, 5);
+}
+
 TEST_F(ConversationWithSentinels, their_refusal_is_the_reply_to_waiting_commands) {
     with->drop(talk::any_stream);
     master.reset();
