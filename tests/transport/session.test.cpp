@@ -38,7 +38,9 @@ protected:
     }
     stream::progress connect(session& to) {
         test::fake_stream over{there};
-        return to.connect(over, test::waiting_clock::now() + 1s, why);
+        const auto until = test::waiting_clock::now() + 1s;
+        to.start_over();
+        return to.has_address() || to.search(until, why) ? to.connect(over, until, why) : stream::progress::failed;
     }
 
     const reply okay = reply::status("OK");
@@ -271,7 +273,7 @@ TEST_F(SessionWithSentinels, keeps_half_of_the_time_for_the_next_address) {
 }
 
 TEST_F(SessionWithSentinels, searches_once_for_each_attempt_and_says_if_the_last_one_failed) {
-    for (const auto step : {stream::progress::pending, stream::progress::failed, stream::progress::connected}) {
+    for (const auto step : {stream::progress::failed, stream::progress::connected}) {
         there.connecting = step;
         EXPECT_EQ(connect(to), step);
     }

@@ -1,0 +1,176 @@
+// SPDX-License-Identifier: MIT
+#include <distlock/sentinel.hpp>
+
+#include "transport/fake_server.hpp"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <chrono>
+#include <cstddef>
+#include <memory>
+#include <optional>
+#include <span>
+#include <stop_token>
+#include <string>
+#include <string_view>
+#include <system_error>
+
+namespace distlock::test {
+namespace {
+
+using namespace std::chrono_literals;
+
+struct distant_server : fake_server {
+    lease_clock::duration round_trip{};
+};
+using servers_by_port = std::array<distant_server, 6>;
+
+/// Takes a round trip to connect, and one for each reply.
+class distant_stream final : public stream {
+public:
+    explicit distant_stream(servers_by_port& all)
+        : all_{all} {}
+
+    progress connect(const endpoint& to, time_point until, std::string& why) override {
+        if (!near_) {
+            near_ = std::make_unique<fake_stream>(all_.at(to.port));
+            round_trip_ = all_.at(to.port).round_trip;
+            due_ = waiting_clock::now() + round_trip_;
+        }
+        return arrives_by(until) ? near_->connect(to, until, why) : progress::pending;
+    }
+    void close() noexcept override { near_.reset(); }
+    std::size_t send(std::string_view octets, time_point until, int& error) override {
+        due_ = waiting_clock::now() + round_trip_;
+        return near_->send(octets, until, error);
+    }
+    std::size_t receive(std::span<char> into, time_point until, int& error) override {
+        if (arrives_by(until)) {
+            return near_->receive(into, until, error);
+        }
+        error = ETIMEDOUT;
+        return 0;
+    }
+
+private:
+    bool arrives_by(time_point until) const {
+        waiting_clock::time = std::max(waiting_clock::time, std::min(until, due_));
+        return waiting_clock::time >= due_;
+    }
+
+    servers_by_port& all_;
+    std::unique_ptr<fake_stream> near_;
+    lease_clock::duration round_trip_{};
+    time_point due_{};
+};
+
+struct distant_source final : stream_source {
+    explicit distant_source(servers_by_port& its)
+        : all{its} {}
+    std::unique_ptr<stream> make() const override { return std::make_unique<distant_stream>(all); }
+    void wait_any(std::span<stream* const> /*which*/, time_point /*until*/) const override {}
+    time_point now() const override { return waiting_clock::now(); }
+
+    servers_by_port& all;
+};
+
+/// Sentinels at the ports 1 to 3, and two servers that both say that they are masters, and answer commands with their port.
+class DistantSentinels : public ::testing::TestWithParam<int> {
+protected:
+    using connection_type = basic_sentinel_connection<one_thread_clock>;
+    static constexpr std::size_t old_master = 4;
+    static constexpr std::size_t new_master = 5;
+
+    DistantSentinels() {
+        for (auto& each : sentinels) {
+            each.round_trip = round_trip;
+        }
+        name(old_master, sentinels);
+        for (const auto port : {old_master, new_master}) {
+            at[port].answer = [port](const resp::argv& words) {
+                return words[0] == "ROLE" ? "*1\r\n$6\r\nmaster\r\n" : "+" + std::to_string(port) + "\r\n";
+            };
+        }
+        lock.obey(&never); // so it waits in slices of 50 ms
+    }
+    sentinel_options options() {
+        sentinel_options how;
+        how.master.streams = how.sentinels.streams = std::make_shared<distant_source>(at);
+        return how;
+    }
+    static void name(std::size_t port, std::span<distant_server> who) {
+        for (auto& each : who) {
+            each.answer = [port](const resp::argv&) {
+                return "*2\r\n$1\r\nm\r\n$1\r\n" + std::to_string(port) + "\r\n";
+            };
+        }
+    }
+    void silence(bool is_silent) {
+        for (auto& each : sentinels) {
+            each.is_silent = is_silent;
+        }
+    }
+    /// Sends a command. Returns the port of the server that has answered, or 0.
+    std::size_t who_answers(lease_clock::duration time = 5s) {
+        std::error_code ec;
+        const auto answer = lock.execute(std::array<std::string_view, 1>{"PING"}, waiting_clock::now() + time, ec);
+        return ec ? 0 : std::stoul(answer.text());
+    }
+    /// Sends commands until this server answers, or for 20 s. Returns how many milliseconds that took.
+    auto time_to_reach(std::size_t port) {
+        const auto begun = waiting_clock::now();
+        while (who_answers() != port && waiting_clock::now() < begun + 20s) {
+            waiting_clock::time += 10ms;
+        }
+        return (waiting_clock::now() - begun) / 1ms;
+    }
+    void connect() {
+        lock.obey(nullptr);
+        EXPECT_LT(time_to_reach(old_master), 1000);
+    }
+
+    const std::chrono::milliseconds round_trip{GetParam()};
+    servers_by_port at;
+    const std::span<distant_server> sentinels{&at[1], 3};
+    std::stop_source stop;
+    const std::stop_token never = stop.get_token();
+    connection_type redis{{"redis://s:1", "redis://s:2", "redis://s:3"}, "mymaster", options()};
+    connection_type::borrower lock{redis};
+};
+INSTANTIATE_TEST_SUITE_P(RoundTrip, DistantSentinels, ::testing::Values(0, 30, 60, 150),
+                         ::testing::PrintToStringParamName());
+
+TEST_P(DistantSentinels, a_caller_that_may_be_stopped_connects) {
+    at[old_master].round_trip = round_trip;
+    EXPECT_LE(time_to_reach(old_master), 8 * GetParam());
+}
+
+TEST_P(DistantSentinels, a_silent_one_does_not_hold_up_the_others) {
+    sentinels[0].is_silent = true;
+    EXPECT_LE(time_to_reach(old_master), 50 + 5 * GetParam());
+}
+
+TEST_P(DistantSentinels, a_near_one_that_is_wrong_does_not_drown_out_the_others) {
+    sentinels[0].round_trip = 0ms;
+    name(new_master, sentinels.subspan(1));
+    at[old_master].connecting = stream::progress::failed;
+    EXPECT_LT(time_to_reach(new_master), 1000);
+}
+
+TEST_P(DistantSentinels, an_old_answer_is_not_used_to_connect) {
+    connect();
+    redis.drop();
+    silence(true);
+    EXPECT_EQ(who_answers(10ms), 0U);
+    EXPECT_NE(lock.last_error().find("s:1: no reply in time"), std::string_view::npos) << lock.last_error();
+    silence(false);
+    name(new_master, sentinels);
+    waiting_clock::time += 5s;
+    EXPECT_EQ(who_answers(), new_master);
+}
+
+} // namespace
+} // namespace distlock::test
