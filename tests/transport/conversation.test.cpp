@@ -716,8 +716,8 @@ TEST_F(ConversationWithSentinels, silent_sentinels_cost_100_ms_in_ten_seconds) {
     master.reset();
     waiting_clock::time += 500ms;
     EXPECT_EQ(time_taken_by([&] { with->masters(in(1s)); }), 100ms);
-    EXPECT_FALSE(searches_after(9899ms));
-    EXPECT_TRUE(searches_after(1ms));
+    EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(searches_after(9400ms)); }), 9400ms) << "it asks without waiting";
+    EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(searches_after(500ms)); }), 600ms);
     EXPECT_TRUE(with->is_open());
 }
 

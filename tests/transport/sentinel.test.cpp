@@ -172,5 +172,43 @@ TEST_P(DistantSentinels, an_old_answer_is_not_used_to_connect) {
     EXPECT_EQ(who_answers(), new_master);
 }
 
+TEST_P(DistantSentinels, a_planned_failover_is_noticed) {
+    connect();
+    name(new_master, sentinels);
+    EXPECT_LE(time_to_reach(new_master), 500 + 3 * GetParam());
+}
+
+TEST_P(DistantSentinels, a_planned_failover_is_noticed_while_the_first_one_hangs) {
+    connect();
+    sentinels[0].is_silent = true;
+    name(new_master, sentinels);
+    EXPECT_LE(time_to_reach(new_master), 600 + 5 * GetParam());
+}
+
+TEST_P(DistantSentinels, a_planned_failover_is_noticed_after_all_were_silent) {
+    connect();
+    silence(true);
+    lease_clock::duration waited{};
+    for (int i = 0; i < 200; ++i) {
+        waiting_clock::time += 10ms;
+        waited += time_taken_by([&] { EXPECT_EQ(who_answers(), old_master); });
+    }
+    EXPECT_LE(waited, 100ms);
+    silence(false);
+    name(new_master, sentinels);
+    EXPECT_LE(time_to_reach(new_master), 600 + 5 * GetParam());
+}
+
+TEST_P(DistantSentinels, an_old_answer_does_not_put_off_the_next_check) {
+    connect();
+    silence(true);
+    waiting_clock::time += 500ms;
+    EXPECT_EQ(who_answers(), old_master);
+    silence(false);
+    name(new_master, sentinels);
+    waiting_clock::time += 5s;
+    EXPECT_LE(time_to_reach(new_master), 3 * GetParam());
+}
+
 } // namespace
 } // namespace distlock::test

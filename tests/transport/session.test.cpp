@@ -277,8 +277,7 @@ TEST_F(SessionWithSentinels, searches_once_for_each_attempt_and_says_if_the_last
         there.connecting = step;
         EXPECT_EQ(connect(to), step);
     }
-    EXPECT_TRUE(to.find_again({}));
-    EXPECT_EQ(was_wrong, (std::vector{false, true, false}));
+    EXPECT_EQ(was_wrong, (std::vector{false, true}));
 }
 
 TEST_F(SessionWithSentinels, a_refused_search_has_no_effect_on_the_next) {
