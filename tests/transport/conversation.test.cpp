@@ -712,13 +712,20 @@ TEST_F(ConversationWithSentinels, asks_for_the_master_twice_a_second) {
     EXPECT_FALSE(searches_after(1s)) << "connecting will ask anyway";
 }
 
-TEST_F(ConversationWithSentinels, silent_sentinels_cost_100_ms_in_ten_seconds) {
+TEST_F(ConversationWithSentinels, silent_sentinels_cost_a_busy_connection_100_ms_in_ten_seconds) {
+    master.reset();
+    waiting_clock::time += 400ms;
+    for (int i = 0; i < 100; ++i) {
+        waiting_clock::time += 100ms;
+        EXPECT_EQ(time_taken_by([&] { open(); }), i == 0 || i == 99 ? 100ms : 0ms) << i;
+    }
+    EXPECT_EQ(there.streams, 1);
+}
+
+TEST_F(ConversationWithSentinels, silent_sentinels_leave_a_command_half_of_its_time) {
     master.reset();
     waiting_clock::time += 500ms;
-    EXPECT_EQ(time_taken_by([&] { with->masters(in(1s)); }), 100ms);
-    EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(searches_after(9400ms)); }), 9400ms) << "it asks without waiting";
-    EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(searches_after(500ms)); }), 600ms);
-    EXPECT_TRUE(with->is_open());
+    EXPECT_EQ(time_taken_by([&] { ask({"PING"}, false, 100ms); }), 50ms);
 }
 
 TEST_F(ConversationWithSentinels, follows_the_master_to_another_host_or_port) {

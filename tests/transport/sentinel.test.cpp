@@ -210,5 +210,24 @@ TEST_P(DistantSentinels, an_old_answer_does_not_put_off_the_next_check) {
     EXPECT_LE(time_to_reach(new_master), 3 * GetParam());
 }
 
+TEST_P(DistantSentinels, the_first_command_after_a_pause_waits_for_near_ones_that_were_silent) {
+    for (auto& each : sentinels) {
+        each.round_trip /= 30;
+    }
+    for (const int commands : {50, 70, 90, 110}) { // the pause begins at different steps of a check
+        name(old_master, sentinels);
+        connect();
+        silence(true);
+        for (int i = 0; i < commands; ++i) {
+            waiting_clock::time += 10ms;
+            EXPECT_EQ(who_answers(), old_master);
+        }
+        silence(false);
+        name(new_master, sentinels);
+        waiting_clock::time += 2s;
+        EXPECT_EQ(who_answers(), new_master) << commands;
+    }
+}
+
 } // namespace
 } // namespace distlock::test
