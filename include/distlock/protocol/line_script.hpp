@@ -7,13 +7,15 @@
 /// The Lua script that keeps a lock and its waiting line on the server. queued.hpp describes the keys, and has the release of an exclusive lock.
 namespace distlock::protocol {
 
-// KEYS     for each lock, sorted by name: the lock, its "waiting" key, its "asked" key and, if it is fenced, its fencing counter
+// KEYS     for each lock, sorted by name: the lock; for ask, its "waiting" and "asked" keys; if it is fenced, its fencing counter
 // ARGV[1]  the operation: ask, extend, adopt or release
 // ARGV[2]  our token
 // ARGV[3]  the ttl in ms. release: for how long the lock has to stay taken in ms (min_hold), or 0
 // ARGV[4]  ask: how many may hold the lock together, counting us: 1 for an exclusive lock, n for n permits, 1000000000 for readers
 // ARGV[5]  ask: for how long we have been waiting in us, or -1 if we are not going to wait
 // ARGV[6]  ask: the time in ms within which we respond when we are called
+// A release has each lock's "waiting" and "asked" keys from ARGV[4] on. They seldom exist, and while a cluster moves a slot, it refuses
+// scripts that declare a missing key beside an existing one.
 // If KEYS contain fencing counters, the last argument is "fenced". A release and readers that ask bring no counters.
 //
 // ask      {1, fence or 0}: we hold all locks. {0, ms, i}: the i-th lock is busy. Wait for a call there for up to `ms`, then ask again.
@@ -27,14 +29,15 @@ local time = call('time')
 local us = time[1] * 1000000 + time[2]
 local now = math.floor(us / 1000)
 local alone, any_token = math.huge, ('%x'):rep(32)
-local step = ARGV[#ARGV] == 'fenced' and 4 or 3
+local fenced = ARGV[#ARGV] == 'fenced'
+local step = (op == 'ask' and 3 or 1) + (fenced and 1 or 0)
 
 -- The lock that we are working on, its value, how many hold it, and whether we do. An exclusive holder is a string, its token, and counts as
 -- `alone`. Others are members of a zset, each with the time at which its lease ends.
 local lock, waiting, asked, held, holders, ours
 
 local function look_at(i)
-  lock, waiting, asked = KEYS[i], KEYS[i + 1], KEYS[i + 2]
+  lock = KEYS[i]
   held = pcall_('get', lock)
   holders, ours = held and alone or 0, held == token
   if type(held) == 'table' then
@@ -57,9 +60,10 @@ end
 
 local function hold(who, together, ttl)
   if together == 1 then return call('set', lock, who, 'PX', ttl) end
-  -- If we lack a right that it takes to end this lease, fail before it begins. These commands do no harm to the line.
-  call('pexpireat', waiting, now + 2500)
+  -- If we lack a right that it takes to end this lease, fail before it begins. These commands do no harm.
+  if holders == 0 then call('pexpireat', lock, now + ttl) end
   if op == 'ask' and who == token then
+    call('pexpireat', waiting, now + 2500)
     call('zrem', waiting, '')
     call('zscore', waiting, '')
     call('zremrangebyscore', waiting, 1, 0)
@@ -111,7 +115,8 @@ end
 
 if op == 'release' then
   local answer = 1
-  for i = 1, #KEYS, 3 do
+  for i = 1, #KEYS do
+    waiting, asked = ARGV[2 * i + 2], ARGV[2 * i + 3]
     look_at(i)
     local was_ours, keep, single = ours, 0, holders == alone
     if not ours then
@@ -139,8 +144,8 @@ if op == 'release' then
 end
 
 -- The highest number that was granted for one of the locks.
-local fence, counters = 0, step == 4 and #KEYS or 0
-for i = 4, counters, step do
+local fence, counters = 0, fenced and #KEYS or 0
+for i = step, counters, step do
   local last = tonumber(call('get', KEYS[i]) or 0)
   if not last or not (last < 9007199254740991) then
     return redis.error_reply('ERR the fencing counter holds no usable number')
@@ -150,7 +155,7 @@ end
 
 -- A counter outlives the lease by an hour, and by as much as it is ahead of the clock.
 local function keep_counters()
-  for i = 4, counters, step do
+  for i = step, counters, step do
     call('set', KEYS[i], fence, 'PX', ms + 3600000 + math.max(0, math.ceil((fence - us) / 1000)))
   end
 end
@@ -188,6 +193,7 @@ end
 
 local limit, waited, responds = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6])
 for i = 1, #KEYS, step do
+  waiting, asked = KEYS[i + 1], KEYS[i + 2]
   look_at(i)
   -- Clients that poll with SET NX need a chance too. So once a second, the first in the line does not get the lock when it is called, but
   -- leaves it free for 25 ms. Then 'free' is that time with a minus. The next second only begins with the next call, so nobody gives way twice.
@@ -266,6 +272,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "590ff1c910896e6a50910849c9de0cb27f91edf3"};
+inline constexpr script line_script{line_text.text(), "a6fa5de50b4fb440de47bfca241bd89771acd132"};
 
 } // namespace distlock::protocol

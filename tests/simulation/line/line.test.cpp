@@ -27,6 +27,10 @@ class Line : public testing::Test {
 protected:
     reply run_line(std::string_view op, std::string_view token, std::string_view ms,
                    std::string_view script = protocol::line_script.text) {
+        if (op == "release") {
+            return simulated_.run(
+                {"EVAL", script, "1", "k", op, token, ms, "k:distlock.waiting{k}", "k:distlock.asked{k}"});
+        }
         return simulated_.run(
             {"EVAL", script, "3", "k", "k:distlock.waiting{k}", "k:distlock.asked{k}", op, token, ms, "1", "0", "50"});
     }

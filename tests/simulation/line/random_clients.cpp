@@ -180,8 +180,11 @@ private:
     reply run_script(const client& who, std::string_view op, std::initializer_list<std::int64_t> args,
                      bool fenced = false) {
         std::vector<std::string> words;
+        std::vector<std::string> undeclared;
         for (const auto i : who.locks) {
-            words.insert(words.end(), {names[i], side(i, "waiting"), side(i, "asked")});
+            words.push_back(names[i]);
+            auto& side_keys = op == "ask" ? words : undeclared;
+            side_keys.insert(side_keys.end(), {side(i, "waiting"), side(i, "asked")});
             if (fenced) {
                 words.push_back(names[i] + ".counter");
             }
@@ -192,6 +195,9 @@ private:
         for (const auto each : args) {
             words.push_back(std::to_string(each));
             text += ' ' + words.back();
+        }
+        if (op == "release") {
+            words.insert(words.end(), undeclared.begin(), undeclared.end());
         }
         if (fenced) {
             words.emplace_back("fenced");

@@ -129,6 +129,18 @@ TEST_F(LineRefusals, so_does_a_writer) {
     EXPECT_FALSE(exists("k"));
 }
 
+// A cluster refuses them too while it moves their slot.
+TEST_F(LineRefusals, a_reader_extends_and_releases_without_the_side_keys) {
+    const queued reader{"k", {}, queued::readers};
+    ASSERT_EQ(reader.acquired(ask(reader, me)), verdict::yes);
+    auto app = login("~k");
+    command extends;
+    reader.extend(extends, "k", me, 60s);
+    EXPECT_EQ(app.execute(extends.argv()), reply::integer(1));
+    EXPECT_EQ(release(app, reader, me), verdict::yes);
+    EXPECT_FALSE(exists("k"));
+}
+
 TEST_F(LineRefusals, a_client_without_the_right_to_set_a_ttl_leaves_no_key) {
     ASSERT_EQ(asks(me), verdict::yes);
     ASSERT_EQ(asks(other), verdict::busy);
