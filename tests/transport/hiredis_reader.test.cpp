@@ -126,5 +126,21 @@ TEST(HiredisReader, the_limit_is_for_a_reply_and_not_for_a_connections_life) {
     }
 }
 
+TEST(HiredisReader, the_replies_behind_one_do_not_count_for_its_size) {
+    const std::string_view octets = "$2\r\nab\r\n*1\r\n:1\r\n$3\r\nabc\r\n:1\r\n"; // 8, 8, 9 and 4
+    for (std::size_t at_once = 1; at_once <= octets.size(); ++at_once) {
+        hiredis_reader reader{8};
+        int replies = 0;
+        for (std::size_t at = 0; at < octets.size(); at += at_once) {
+            reader.feed(octets.substr(at, at_once));
+            while (reader.next()) {
+                ++replies;
+            }
+        }
+        EXPECT_EQ(replies, 2) << at_once;
+        EXPECT_EQ(reader.failure(), "the reply is too large") << at_once;
+    }
+}
+
 } // namespace
 } // namespace distlock::detail

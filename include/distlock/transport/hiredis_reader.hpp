@@ -42,11 +42,10 @@ public:
     hiredis_reader(const hiredis_reader&) = delete; // hiredis holds its address
     hiredis_reader& operator=(const hiredis_reader&) = delete;
 
+    /// Call next() afterwards, which checks the size: these octets may belong to several replies.
     void feed(std::string_view octets) {
         unread_ += octets.size();
-        if (unread_ > largest_) {
-            failure_ = "the reply is too large";
-        } else if (redisReaderFeed(reader_.get(), octets.data(), octets.size()) != REDIS_OK) {
+        if (!failed() && redisReaderFeed(reader_.get(), octets.data(), octets.size()) != REDIS_OK) {
             failure_ = "hiredis' reader is out of memory";
         }
     }
@@ -61,11 +60,16 @@ public:
             failure_ = too_big_ ? "an array in the reply is too long or too deep" : "the reply is not RESP";
             return std::nullopt;
         }
-        if (raw == nullptr) {
+        const std::unique_ptr<void, decltype(&freeReplyObject)> owned{raw, &freeReplyObject};
+        const std::size_t behind = owned ? reader_->len - reader_->pos : 0;
+        if (unread_ - behind > largest_) {
+            failure_ = "the reply is too large";
             return std::nullopt;
         }
-        const std::unique_ptr<void, decltype(&freeReplyObject)> owned{raw, &freeReplyObject};
-        unread_ = reader_->len - reader_->pos;
+        if (!owned) {
+            return std::nullopt;
+        }
+        unread_ = behind;
         // Until the conversion below succeeds: if it throws, this reply is lost, and later ones would go to the wrong commands.
         failure_ = "out of memory";
         auto made = converted(*static_cast<redisReply*>(raw));
