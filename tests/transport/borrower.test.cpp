@@ -243,6 +243,69 @@ TEST_F(Borrower, keeps_four_questions_to_use_them_again) {
     }
 }
 
+// ---- a connection of its own
+
+/// The lock wants a connection of its own, but another one has the last.
+class BorrowerApart : public Borrower {
+protected:
+    BorrowerApart() {
+        lock.keep_apart(100ms);
+        owner->keep_apart(100ms);
+        owner->execute(ping, in(1s), ec);
+    }
+    bool has_taken_the_connection() {
+        auto left = access->here().take({}, {});
+        if (!left) {
+            return true;
+        }
+        access->here().give_back(std::move(left));
+        return false;
+    }
+
+    static constexpr std::array<std::string_view, 2> give_back{"DEL", "k"};
+    std::unique_ptr<transport> owner = std::make_unique<transport>(access);
+};
+
+TEST_F(BorrowerApart, reads_a_reply_where_it_has_sent_the_command) {
+    lock.send(ping, in(1s), ec);
+    owner.reset();
+    EXPECT_EQ(lock.receive(in(5s), ec), reply::status("OK"));
+    lock.execute(ping, in(1s), ec);
+    EXPECT_TRUE(has_taken_the_connection());
+}
+
+TEST_F(BorrowerApart, finishes_a_command_where_it_has_queued_it) {
+    const auto asked = lock.ask(ping);
+    owner.reset();
+    EXPECT_EQ(lock.finish(asked, in(1s), ec), reply::status("OK"));
+}
+
+TEST_F(BorrowerApart, a_command_follows_one_whose_reply_has_arrived_but_was_not_received) {
+    const auto grant = lock.start(take, in(1s), ec);
+    lock.go_on();
+    ASSERT_TRUE(grant->is_settled());
+    owner.reset();
+    lock.start(ping, in(1s), ec);
+    EXPECT_FALSE(has_taken_the_connection());
+}
+
+TEST_F(BorrowerApart, a_command_follows_one_whose_outcome_is_unknown) {
+    answer_only_logins();
+    lock.execute(take, in(10ms), ec);
+    owner.reset();
+    lock.send(give_back, in(1s), ec);
+    EXPECT_FALSE(has_taken_the_connection());
+}
+
+TEST_F(BorrowerApart, a_command_need_not_follow_a_release_that_was_carried_out) {
+    lock.execute(take, in(1s), ec);
+    lock.entrust(give_back, in(1s), ec);
+    lock.go_on();
+    owner.reset();
+    lock.send(take, in(1s), ec);
+    EXPECT_TRUE(has_taken_the_connection());
+}
+
 // ---- time limits
 
 TEST_F(Borrower, the_wait_for_replicas_is_added_to_the_command_timeout) {

@@ -123,7 +123,8 @@ public:
     /// The same without waiting for a connection.
     handle ask(std::span<const std::string_view> argv, time_point until = {}) {
         auto asked = write(argv, command_timeout());
-        line().ask(asked, until);
+        move_apart();
+        queue(asked, until);
         return asked;
     }
     reply finish(const handle& asked, time_point deadline, std::error_code& ec) {
@@ -134,6 +135,9 @@ public:
             over.give_up(*asked);
         }
         auto answer = take_answer(asked, ec);
+        if (asked == last_shared_ && !ec) {
+            last_shared_.reset();
+        }
         if (asked->is_settled() && asked->stream != 0 && std::exchange(stream_, asked->stream) != asked->stream) {
             address_ = over.address();
         }
@@ -142,7 +146,7 @@ public:
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         auto asked = write(argv, command_timeout());
         asked->is_release = true;
-        line().ask(asked, deadline);
+        queue(asked, deadline);
         line().wait_until_sent(*asked, bell_, deadline);
         ec.clear();
         post(std::move(asked));
@@ -175,6 +179,7 @@ public:
     // ---- to ask several servers at once
 
     readiness ready(time_point until) {
+        move_apart();
         auto& over = line();
         const auto is = over.ready(until);
         if (is != readiness::now) {
@@ -245,7 +250,10 @@ public:
 
     /// Sends ASKING in front of the next command, because the cluster is moving its slot to this server (ASK).
     void ask_before_next() noexcept { is_asking_ = true; }
-    bool is_open() { return line().is_open(); }
+    bool is_open() {
+        move_apart();
+        return line().is_open();
+    }
 
     /// Uses a connection of its own from now on, if one is free: some commands (WAIT) block a connection for up to `longest`, and with it every
     /// command behind them.
@@ -263,6 +271,7 @@ private:
             bell_ = std::make_shared<sleeper<Clock>>();
             posted_.clear(); // the parent has sent these
             spare_.clear();
+            last_shared_.reset();
             static_cast<void>(own_.release());
             generation_ = fork_generation();
         }
@@ -270,10 +279,23 @@ private:
     }
     conversation<Clock>& line() {
         auto& all = here();
-        if (is_apart_ && !own_) {
+        return own_ ? *own_ : all.common;
+    }
+    /// Takes a connection of its own if it wants one, but not while the next command may depend on one that went over the shared connection: WAIT
+    /// has to follow its write, and so has the release that undoes a command without a reply.
+    void move_apart() {
+        auto& all = here();
+        if (is_apart_ && !own_ && (!last_shared_ || is_confirmed_release(last_shared_)) &&
+            std::ranges::all_of(posted_, is_confirmed_release)) {
             own_ = all.take({}, {});
         }
-        return own_ ? *own_ : all.common;
+    }
+    void queue(const handle& asked, time_point until) {
+        last_shared_ = is_apart_ && !own_ ? asked : nullptr;
+        line().ask(asked, until);
+    }
+    static bool is_confirmed_release(const handle& asked) noexcept {
+        return asked->is_release && asked->is_settled() && !asked->ec && !asked->answer.is_error();
     }
 
     handle write(std::span<const std::string_view> argv, lease_clock::duration patience) {
@@ -385,6 +407,7 @@ private:
     typename conversation<Clock>::bell bell_ = std::make_shared<sleeper<Clock>>();
     std::vector<handle> posted_; // sent, but their replies have not been received
     std::vector<handle> spare_;  // to be used again
+    handle last_shared_; // the last command, if it had to share a connection and its reply has not been received
     std::uint64_t sent_ = 0;
     std::uint64_t stream_ = 0;  // that brought the last reply
     std::uint64_t masters_ = 0; // at the last call of has_moved()
