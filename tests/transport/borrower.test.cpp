@@ -306,6 +306,49 @@ TEST_F(BorrowerApart, a_command_need_not_follow_a_release_that_was_carried_out) 
     EXPECT_TRUE(has_taken_the_connection());
 }
 
+TEST_F(BorrowerApart, others_make_up_for_a_release_that_it_could_not_send) {
+    owner->drop();
+    there.is_down = true;
+    owner->entrust(give_back, in(100ms), ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    there.is_down = false;
+    transport{access}.execute(ping, in(1s), ec);
+    EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+}
+
+TEST_F(BorrowerApart, others_make_up_for_a_refused_release_when_it_is_gone) {
+    there.answer = [](const argv&) { return "-READONLY a replica\r\n"; };
+    owner->entrust(give_back, in(1s), ec);
+    owner.reset();
+    there.heard.clear();
+    there.answer = [](const argv&) { return ":1\r\n"; };
+    EXPECT_TRUE(transport{access}.settle_releases(in(1s)));
+    EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+}
+
+TEST_F(BorrowerApart, repeats_a_release_at_its_end_if_there_is_no_reply_and_the_shared_connection_is_open) {
+    owner.reset();
+    for (const bool is_open : {false, true}) {
+        for (const bool is_answered : {false, true}) {
+            access->here().common.drop(conversation<one_thread_clock>::any_stream);
+            if (is_open) {
+                transport{access}.execute(ping, in(1s), ec);
+            }
+            {
+                transport each{access};
+                each.keep_apart(100ms);
+                each.execute(take, in(1s), ec);
+                there.heard.clear();
+                there.is_silent = !is_answered;
+                each.entrust(give_back, in(1s), ec);
+            }
+            there.is_silent = false;
+            transport{access}.settle_releases(in(1s));
+            EXPECT_EQ(there.heard.size(), is_open && !is_answered ? 2U : 1U);
+        }
+    }
+}
+
 // ---- time limits
 
 TEST_F(Borrower, the_wait_for_replicas_is_added_to_the_command_timeout) {

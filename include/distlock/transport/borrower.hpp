@@ -51,6 +51,7 @@ public:
         if (generation_ != fork_generation()) {
             static_cast<void>(own_.release()); // belongs to the parent process
         } else if (own_) {
+            leave_releases();
             here().give_back(std::move(own_));
         }
     }
@@ -148,6 +149,12 @@ public:
         asked->is_release = true;
         queue(asked, deadline);
         line().wait_until_sent(*asked, bell_, deadline);
+        if (own_ && !own_->is_open()) {
+            share(*asked);
+            ec = errc::unknown_outcome; // its reply may only show what the copy did
+            reason_ = own_->last_error();
+            return;
+        }
         ec.clear();
         post(std::move(asked));
     }
@@ -296,6 +303,33 @@ private:
     }
     static bool is_confirmed_release(const handle& asked) noexcept {
         return asked->is_release && asked->is_settled() && !asked->ec && !asked->answer.is_error();
+    }
+
+    /// Gives a copy of a release to the shared connection, where a watchdog or any thread's next command sends it: our own may not be used again.
+    /// The original stays, behind the commands that it may have to undo.
+    void share(const question<Clock>& release) {
+        auto copy = std::make_shared<question<Clock>>();
+        copy->write({}, release.patience);
+        copy->octets = release.octets;
+        copy->replies = release.replies;
+        copy->is_release = true;
+        here().common.ask(std::move(copy), {});
+    }
+    /// Shares the releases that the server has not confirmed. One that is merely under way is only shared if the copy can be sent at once: otherwise
+    /// copies would pile up in a program that never uses the shared connection.
+    void leave_releases() noexcept {
+        try {
+            for (const auto& each : posted_) {
+                if (each->is_release && !each->is_settled() && own_->is_open()) {
+                    own_->go_on();
+                }
+                if (each->is_release && !is_confirmed_release(each) &&
+                    (each->is_settled() || !own_->is_open() || here().common.is_open())) {
+                    share(*each);
+                }
+            }
+        } catch (...) { // out of memory, or thrown by a stream that the user has written
+        }
     }
 
     handle write(std::span<const std::string_view> argv, lease_clock::duration patience) {
