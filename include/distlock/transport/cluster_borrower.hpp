@@ -40,19 +40,21 @@ public:
         : of_{std::move(of)} {}
 
     reply execute(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
-        return follow(argv, deadline, ec, [&](server& to, time_point until) { return to.execute(argv, until, ec); });
+        return follow(argv, deadline, obeyed(), ec,
+                      [&](server& to, time_point until) { return to.execute(argv, until, ec); });
     }
     reply await(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         return await(argv, deadline, std::stop_token{}, ec);
     }
     reply await(std::span<const std::string_view> argv, time_point deadline, const std::stop_token& stop,
                 std::error_code& ec) {
-        return follow(argv, deadline, ec, [&](server& to, time_point) { return to.await(argv, deadline, stop, ec); });
+        return follow(argv, deadline, stop, ec,
+                      [&](server& to, time_point) { return to.await(argv, deadline, stop, ec); });
     }
     /// As in borrower, but returns nil if no connection was free; `ec` says so.
     reply block(std::span<const std::string_view> argv, time_point deadline, time_point patience,
                 const std::stop_token& stop, std::error_code& ec) {
-        return follow(argv, deadline, ec, [&](server& to, time_point) {
+        return follow(argv, deadline, stop, ec, [&](server& to, time_point) {
             return to.block(argv, deadline, patience, stop, ec).value_or(reply{});
         });
     }
@@ -66,7 +68,8 @@ public:
         } else {
             // WAIT only counts writes of its own connection, so it goes where the command before it went, even if the slot has moved.
             const bool follows = !posted_.empty() && posted_.back().to != nullptr && keys_of(argv).empty();
-            const auto* const to = follows ? posted_.back().to : here().master_of(*slot, deadline, reason_, refusal_);
+            const auto* const to =
+                follows ? posted_.back().to : here().master_of(*slot, deadline, obeyed(), reason_, refusal_);
             auto asked = to != nullptr ? at(*to).start(argv, deadline, ec) : nullptr;
             if (!asked && (to != nullptr || !refusal_)) {
                 ec = errc::unreachable;
@@ -129,7 +132,7 @@ public:
     /// See borrower.
     bool settle_releases(time_point until) {
         if (here().has_releases()) {
-            here().master_of(last_slot_, until, reason_, refusal_); // there may be a new master
+            here().master_of(last_slot_, until, obeyed(), reason_, refusal_); // there may be a new master
             here().see_to_releases();
         }
         return !here().has_releases();
@@ -180,6 +183,8 @@ private:
 
     static reply several_slots() { return reply::error("CROSSSLOT the keys are in several slots of the cluster"); }
 
+    std::stop_token obeyed() const noexcept { return stop_ != nullptr ? *stop_ : std::stop_token{}; }
+
     /// The cluster as this process knows it. A forked child first forgets what belongs to its parent.
     cluster_nodes<Clock>& here() {
         auto& found = of_->get();
@@ -222,6 +227,7 @@ private:
             if (ec) {
                 reason_ = to.last_error();
                 if (!to.is_open()) { // (a late reply does not mean that the slot has a new master)
+                    here().ask_last(*asked);
                     here().suspect();
                 }
             }
@@ -242,15 +248,16 @@ private:
     }
 
     template <class Operation>
-    reply follow(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec,
-                 Operation operation) {
+    reply follow(std::span<const std::string_view> argv, time_point deadline, const std::stop_token& stop,
+                 std::error_code& ec, Operation operation) {
         ec.clear();
         const auto slot = slot_of_all(argv);
         if (!slot) {
             return several_slots();
         }
         here().see_to_releases();
-        const auto* to = here().master_of(*slot, deadline, reason_, refusal_);
+        const auto begun = Clock::now();
+        const auto* to = here().master_of(*slot, deadline, stop, reason_, refusal_);
         for (int i = 0; to != nullptr && i < most_redirections; ++i) {
             // If we have to connect first, use only half of the time: the node may be gone, and the next one needs the rest.
             const auto now = Clock::now();
@@ -259,7 +266,9 @@ private:
             note(to, ec);
             if (ec) {
                 const auto* const gone = to;
-                to = ec == errc::unreachable && i == 0 ? here().master_of(*slot, deadline, reason_, refusal_) : nullptr;
+                const bool may_search = i == 0 && now - begun < here().longest_search() && !stop.stop_requested();
+                to = ec == errc::unreachable && may_search ? here().master_of(*slot, deadline, stop, reason_, refusal_)
+                                                           : nullptr;
                 if (to == nullptr || to == gone) { // (else: not sent, and the slot has a new master)
                     return {};
                 }

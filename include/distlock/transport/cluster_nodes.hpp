@@ -25,6 +25,7 @@
 #include <mutex>
 #include <optional>
 #include <span>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <system_error>
@@ -49,7 +50,7 @@ public:
     cluster_nodes(const std::vector<node_address>& seeds, std::function<session(const node_address&)> reach)
         : reach_{std::move(reach)} {
         for (const auto& each : seeds) {
-            seeds_.push_back(&at(each));
+            longest_search_ = at(each).to->to.options().command_timeout; // the same for all
         }
     }
 
@@ -59,7 +60,9 @@ public:
         const std::lock_guard guard{monitor_};
         auto& found = all_[where.text()];
         if (!found.to) {
+            sources_.reserve(all_.size());
             found = {where.host, std::make_shared<server_access<Clock>>(reach_(where))};
+            sources_.push_back(&found);
         }
         return found;
     }
@@ -87,26 +90,43 @@ public:
         is_stale_ = true;
     }
 
+    /// Called for a node that has failed: all others are asked for the slot map before it.
+    void ask_last(const node& which) {
+        const std::lock_guard guard{monitor_};
+        std::erase(sources_, &which);
+        sources_.push_back(&which);
+    }
+    /// After this time master_of() asks no further node, if it has an old map to go by. The next call begins with those that it has left out.
+    lease_clock::duration longest_search() const noexcept { return longest_search_; }
+
     /// Returns the slot's master. Asks for the slot map first if it may be wrong; if no node answers, the old one stays. Returns nullptr if no
     /// node serves the slot, and sets `why`. If a node refused to give the map for good, as for a wrong password, `refusal` is its reply.
-    const node* master_of(std::uint16_t slot, time_point deadline, std::string& why, std::optional<reply>& refusal) {
+    const node* master_of(std::uint16_t slot, time_point deadline, const std::stop_token& stop, std::string& why,
+                          std::optional<reply>& refusal) {
         refusal.reset();
         std::vector<const node*> sources;
+        auto enough_at = time_point::max();
         {
             const std::lock_guard guard{monitor_};
             if (!std::exchange(is_stale_, false) && masters_[slot] != nullptr) {
                 return masters_[slot];
             }
-            for (const auto& [address, each] : all_) {
-                sources.push_back(&each);
+            sources = sources_;
+            if (masters_[slot] != nullptr) {
+                enough_at = Clock::now() + longest_search_;
             }
         }
-        std::stable_partition(sources.begin(), sources.end(), [this](const node* each) {
-            return std::find(seeds_.begin(), seeds_.end(), each) != seeds_.end();
-        });
         why = "no node serves slot " + std::to_string(slot);
-        const bool is_known =
-            std::ranges::any_of(sources, [&](const node* each) { return learn(*each, deadline, why, refusal); });
+        bool is_known = false;
+        for (const auto* const each : sources) {
+            is_known = learn(*each, deadline, stop, why, refusal);
+            if (!is_known) {
+                ask_last(*each);
+            }
+            if (is_known || stop.stop_requested() || Clock::now() >= enough_at) {
+                break;
+            }
+        }
         if (is_known) {
             refusal.reset(); // another node has given the map
         }
@@ -169,8 +189,10 @@ private:
     };
 
     /// Asks this node for the slot map. Returns false if it has none, and sets `why`, and maybe `refusal`.
-    bool learn(const node& from, time_point deadline, std::string& why, std::optional<reply>& refusal) {
+    bool learn(const node& from, time_point deadline, const std::stop_token& stop, std::string& why,
+               std::optional<reply>& refusal) {
         borrower<Clock> asking{from.to};
+        asking.obey(&stop);
         std::error_code ec;
         const std::array<std::string_view, 2> words{"CLUSTER", "SLOTS"};
         // Only a quarter of the time left, so that other nodes can be asked too.
@@ -198,8 +220,9 @@ private:
 
     const std::function<session(const node_address&)> reach_;
     typename Clock::monitor monitor_;
-    std::map<std::string, node> all_; // by host:port; nodes that left the cluster stay, as they are few
-    std::vector<const node*> seeds_;
+    std::map<std::string, node> all_;  // by host:port; nodes that left the cluster stay, as they are few
+    std::vector<const node*> sources_; // all nodes, in the order in which they are asked for the slot map
+    lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     bool is_stale_ = true;
     std::list<release> releases_;

@@ -1,0 +1,104 @@
+// SPDX-License-Identifier: MIT
+#include <distlock/transport/cluster_borrower.hpp>
+
+#include "transport/fake_server.hpp"
+
+#include <gtest/gtest.h>
+
+#include <array>
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <stop_token>
+#include <string>
+#include <string_view>
+#include <system_error>
+#include <vector>
+
+namespace distlock::detail {
+namespace {
+
+using namespace std::chrono_literals;
+
+/// Six nodes, whose ports are their indexes. One master serves all slots.
+class ClusterBorrower : public ::testing::Test {
+protected:
+    using transport = cluster_borrower<test::one_thread_clock>;
+
+    static constexpr std::array<std::string_view, 2> del{"DEL", "k"};
+    static constexpr auto no_deadline = lease_clock::time_point::max();
+
+    ClusterBorrower() {
+        for (auto& each : servers) {
+            each.answer = [this](const test::resp::argv& words) -> std::string {
+                return words[0] == "CLUSTER"
+                           ? "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$1\r\nn\r\n:" + std::to_string(master) + "\r\n"
+                           : ":1\r\n";
+            };
+        }
+    }
+    std::unique_ptr<cluster_nodes<test::one_thread_clock>> make_nodes() {
+        std::vector<node_address> seeds;
+        for (std::uint16_t port = 0; port < servers.size(); ++port) {
+            seeds.push_back({"n", port});
+        }
+        return std::make_unique<cluster_nodes<test::one_thread_clock>>(seeds, [this](const node_address& where) {
+            return session{{}, {}, std::make_shared<test::fake_source>(servers.at(where.port))};
+        });
+    }
+    bool is_served() { return lock.execute(del, no_deadline, ec).is_integer(1); }
+    /// The first `count` nodes stop answering, and the lock notices it of the master.
+    void hang(std::size_t count) {
+        ASSERT_TRUE(is_served());
+        for (std::size_t i = 0; i < count; ++i) {
+            servers.at(i).is_silent = true;
+        }
+        ASSERT_FALSE(is_served());
+    }
+
+    int master = 0;
+    std::array<test::fake_server, 6> servers;
+    transport lock{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+    std::error_code ec;
+};
+
+TEST_F(ClusterBorrower, a_stop_ends_the_search_for_the_slot_map) {
+    hang(6);
+    std::stop_source stop;
+    stop.request_stop();
+    const auto token = stop.get_token();
+    EXPECT_LE(test::time_taken_by([&] { lock.await(del, no_deadline, token, ec); }), 100ms);
+    lock.obey(&token);
+    EXPECT_LE(test::time_taken_by([&] { lock.execute(del, no_deadline, ec); }), 100ms);
+    EXPECT_LE(test::time_taken_by([&] { lock.send(del, no_deadline, ec); }), 100ms);
+    lock.obey(nullptr);
+}
+
+TEST_F(ClusterBorrower, a_release_does_not_wait_for_every_node_that_hangs) {
+    hang(6);
+    EXPECT_LE(test::time_taken_by([&] { lock.entrust(del, no_deadline, ec); }), 2s);
+}
+
+TEST_F(ClusterBorrower, a_master_that_has_failed_is_asked_last_for_the_slot_map) {
+    hang(1);
+    master = 5;
+    EXPECT_EQ(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 0s);
+}
+
+TEST_F(ClusterBorrower, the_next_search_begins_with_the_nodes_that_were_left_out) {
+    hang(3);
+    master = 5;
+    EXPECT_TRUE(is_served() || is_served() || is_served());
+}
+
+TEST_F(ClusterBorrower, without_a_slot_map_it_asks_all_seeds) {
+    master = 5;
+    for (auto& each : servers) {
+        each.is_silent = &each != &servers.back();
+    }
+    EXPECT_TRUE(is_served());
+}
+
+} // namespace
+} // namespace distlock::detail
