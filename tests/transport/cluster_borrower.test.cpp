@@ -100,5 +100,18 @@ TEST_F(ClusterBorrower, without_a_slot_map_it_asks_all_seeds) {
     EXPECT_TRUE(is_served());
 }
 
+TEST_F(ClusterBorrower, commands_that_are_redirected_to_a_dead_node_all_fail) {
+    constexpr std::array<std::string_view, 3> wait{"WAIT", "1", "100"};
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv&) { return "-MOVED 7629 n:1\r\n"; };
+    servers[1].is_down = true;
+    lock.send(del, no_deadline, ec);
+    lock.send(wait, no_deadline, ec);
+    for (int i = 0; i < 2; ++i) {
+        lock.receive(no_deadline, ec);
+        EXPECT_EQ(ec, errc::unreachable);
+    }
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -119,8 +119,10 @@ public:
                  ++each) {
                 each->to = to;
                 const std::vector<std::string_view> argv{each->argv.begin(), each->argv.end()};
-                each->asked = next.start(argv, deadline, ec);
+                each->asked = next.start(argv, deadline, each->ec);
+                each->answer = each->asked ? std::nullopt : std::optional{reply{}}; // not sent: nothing to wait for
             }
+            ec = first.ec;
             answer = ec ? reply{} : next.finish(first.asked, deadline, ec);
         }
         note(first.to, ec);
