@@ -349,6 +349,19 @@ TEST_F(BorrowerApart, repeats_a_release_at_its_end_if_there_is_no_reply_and_the_
     }
 }
 
+TEST_F(BorrowerApart, its_destructor_waits_for_the_reply_until_100_ms_after_the_release) {
+    auto sharing = std::make_unique<transport>(access);
+    sharing->keep_apart(100ms);
+    sharing->execute(take, in(1s), ec);
+    auto ordinary = std::make_unique<transport>(access);
+    there.is_silent = true;
+    for (auto* const each : {&ordinary, &sharing, &owner}) {
+        (*each)->entrust(give_back, in(1s), ec);
+        waiting_clock::time += 30ms;
+        EXPECT_EQ(time_taken_by([&] { each->reset(); }), each == &ordinary ? 0ms : 70ms);
+    }
+}
+
 // ---- time limits
 
 TEST_F(Borrower, the_wait_for_replicas_is_added_to_the_command_timeout) {

@@ -50,8 +50,12 @@ public:
     ~borrower() {
         if (generation_ != fork_generation()) {
             static_cast<void>(own_.release()); // belongs to the parent process
-        } else if (own_) {
+            return;
+        }
+        if (is_apart_) {
             leave_releases();
+        }
+        if (own_) {
             here().give_back(std::move(own_));
         }
     }
@@ -147,6 +151,9 @@ public:
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         auto asked = write(argv, command_timeout());
         asked->is_release = true;
+        if (is_apart_) {
+            released_at_ = Clock::now();
+        }
         queue(asked, deadline);
         line().wait_until_sent(*asked, bell_, deadline);
         if (own_ && !own_->is_open()) {
@@ -315,15 +322,17 @@ private:
         copy->is_release = true;
         here().common.ask(std::move(copy), {});
     }
+    /// Waits a moment for the replies to releases, because the next lock object may get another connection and overtake them.
+    ///
     /// Shares the releases that the server has not confirmed. One that is merely under way is only shared if the copy can be sent at once: otherwise
     /// copies would pile up in a program that never uses the shared connection.
     void leave_releases() noexcept {
         try {
             for (const auto& each : posted_) {
-                if (each->is_release && !each->is_settled() && own_->is_open()) {
-                    own_->go_on();
+                if (each->is_release && !each->is_settled() && line().is_open()) {
+                    line().wait(*each, bell_, released_at_ + longest_farewell);
                 }
-                if (each->is_release && !is_confirmed_release(each) &&
+                if (own_ && each->is_release && !is_confirmed_release(each) &&
                     (each->is_settled() || !own_->is_open() || here().common.is_open())) {
                     share(*each);
                 }
@@ -442,6 +451,7 @@ private:
     std::vector<handle> posted_; // sent, but their replies have not been received
     std::vector<handle> spare_;  // to be used again
     handle last_shared_; // the last command, if it had to share a connection and its reply has not been received
+    time_point released_at_{};
     std::uint64_t sent_ = 0;
     std::uint64_t stream_ = 0;  // that brought the last reply
     std::uint64_t masters_ = 0; // at the last call of has_moved()
