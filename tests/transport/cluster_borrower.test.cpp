@@ -113,5 +113,37 @@ TEST_F(ClusterBorrower, commands_that_are_redirected_to_a_dead_node_all_fail) {
     }
 }
 
+TEST_F(ClusterBorrower, a_release_waits_for_its_master_even_if_another_one_is_down) {
+    servers[0].answer = [](const test::resp::argv&) {
+        return "*2\r\n*3\r\n:0\r\n:9999\r\n*2\r\n$1\r\nn\r\n:1\r\n"
+               "*3\r\n:10000\r\n:16383\r\n*2\r\n$1\r\nn\r\n:2\r\n";
+    };
+    servers[2].is_down = true;
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "a"}, no_deadline, ec); // slot 15495
+    lock.receive(no_deadline, ec);
+    ASSERT_EQ(ec, errc::unreachable);
+    lock.entrust(del, no_deadline, ec);
+    EXPECT_EQ(lock.receive(no_deadline, ec), reply::integer(1));
+}
+
+TEST_F(ClusterBorrower, the_first_command_after_a_failover_delivers_a_kept_release) {
+    hang(1);
+    lock.entrust(del, no_deadline, ec);
+    master = 5;
+    lock.execute(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+}
+
+TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed) {
+    master = 5;
+    {
+        transport last{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+        servers[5].is_down = true;
+        last.entrust(del, no_deadline, ec);
+        servers[5].is_down = false;
+    }
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -82,10 +82,11 @@ public:
         ++sent_;
     }
 
-    /// For a release. Waits for the reply, because the server may redirect the command, and the caller may never read the reply. Does not wait if a
+    /// For a release. Waits for the reply, because the server may redirect the command, and the caller may never read the reply. Does not wait if its
     /// master has left an earlier release unanswered.
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
-        const auto until = here().has_releases() ? Clock::now() : deadline;
+        const auto slot = slot_of_all(argv);
+        const auto until = slot && here().has_releases_at(*slot) ? Clock::now() : deadline;
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
         if (trouble || (answer.is_error() && !protocol::has_code(answer.text(), "WRONGTYPE"))) {
@@ -261,6 +262,7 @@ private:
         const auto begun = Clock::now();
         const auto* to = here().master_of(*slot, deadline, stop, reason_, refusal_);
         for (int i = 0; to != nullptr && i < most_redirections; ++i) {
+            here().see_to_releases(); // again: they may have a new master now
             // If we have to connect first, use only half of the time: the node may be gone, and the next one needs the rest.
             const auto now = Clock::now();
             const bool is_short = i == 0 && deadline > now && !at(*to).is_open();

@@ -53,6 +53,21 @@ public:
             longest_search_ = at(each).to->to.options().command_timeout; // the same for all
         }
     }
+    cluster_nodes(const cluster_nodes&) = delete;
+    cluster_nodes& operator=(const cluster_nodes&) = delete;
+    /// Gives the kept releases to their masters' connections, whose destructors make a last attempt.
+    ~cluster_nodes() {
+        try {
+            for (const auto& each : releases_) {
+                if (const auto* const to = masters_[each.slot]) {
+                    const std::vector<std::string_view> argv{each.argv.begin(), each.argv.end()};
+                    std::error_code ec;
+                    borrower<Clock>{to->to}.entrust(argv, {}, ec);
+                }
+            }
+        } catch (...) { // out of memory, or thrown by a stream that the user has written
+        }
+    }
 
     crowds<Clock> waiting; ///< threads that wait for locks
 
@@ -143,8 +158,16 @@ public:
         releases_.push_back({{argv.begin(), argv.end()}, slot, Clock::now()});
         has_releases_ = true;
     }
-    /// True if releases are kept. Their master has not answered, so it is no use to wait for it again.
     bool has_releases() const noexcept { return has_releases_; }
+    /// True if releases are kept for this slot's master. It has not answered, so it is no use to wait for it again.
+    bool has_releases_at(std::uint16_t slot) {
+        if (!has_releases_) {
+            return false;
+        }
+        const std::lock_guard guard{monitor_};
+        return std::ranges::any_of(releases_,
+                                   [&](const release& each) { return masters_[each.slot] == masters_[slot]; });
+    }
     /// Sends kept releases and reads their replies, without waiting.
     void see_to_releases() {
         constexpr std::chrono::milliseconds calm{100};
@@ -167,11 +190,12 @@ public:
                 each.asked.reset();
             }
             if (const auto* const to = masters_[each.slot];
-                !each.asked && to != nullptr && now - each.asked_at > calm) {
+                to != nullptr && (to != each.to || (!each.asked && now - each.asked_at > calm))) {
                 each.by = std::make_unique<borrower<Clock>>(to->to);
                 const std::vector<std::string_view> argv{each.argv.begin(), each.argv.end()};
                 each.asked = each.by->ask(argv);
                 each.asked_at = now;
+                each.to = to;
             }
             return false;
         });
@@ -184,6 +208,7 @@ private:
         std::uint16_t slot;
         time_point kept_at;
         time_point asked_at{};
+        const node* to = nullptr; // that was asked
         std::unique_ptr<borrower<Clock>> by{};
         typename borrower<Clock>::handle asked{};
     };
