@@ -7,6 +7,7 @@
 #include <gtest/gtest.h>
 
 #include <array>
+#include <cerrno>
 #include <chrono>
 #include <memory>
 #include <optional>
@@ -394,6 +395,21 @@ TEST_F(Borrower, after_a_stop_it_waits_twice_as_long_as_the_latest_answer_took_a
         lock.waiting().latest_answer = latest;
         EXPECT_EQ(time_taken_by([&] { lock.execute(ping, in(1h), ec); }), waits);
     }
+    lock.obey(nullptr);
+}
+
+TEST_F(Borrower, a_stop_ends_the_wait_for_a_server_that_takes_no_more_data) {
+    lock.execute(ping, in(1s), ec);
+    std::stop_source stop;
+    const auto token = stop.get_token();
+    lock.obey(&token);
+    there.send_error = ETIMEDOUT;
+    lock.send(ping, in(1h), ec);
+    there.send_error = 0;
+    EXPECT_EQ(lock.receive(in(1h), ec), reply::status("OK")) << "without a stop the rest is sent";
+    there.send_error = ETIMEDOUT;
+    stop.request_stop();
+    EXPECT_LE(time_taken_by([&] { lock.execute(ping, in(1h), ec); }), 150ms);
     lock.obey(nullptr);
 }
 

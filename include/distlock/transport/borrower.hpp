@@ -129,7 +129,8 @@ public:
     handle ask(std::span<const std::string_view> argv, time_point until = {}) {
         auto asked = write(argv, command_timeout());
         move_apart();
-        queue(asked, until);
+        // Sending to a full socket does not notice a stop. The wait for the reply does, and sends the rest.
+        queue(asked, stop().stop_possible() ? std::min(until, Clock::now() + shortest_exchange) : until);
         return asked;
     }
     reply finish(const handle& asked, time_point deadline, std::error_code& ec) {
