@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: MIT
+#include <distlock/cluster.hpp>
 #include <distlock/transport/cluster_borrower.hpp>
 
 #include "transport/fake_server.hpp"
@@ -143,6 +144,10 @@ TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed)
         servers[5].is_down = false;
     }
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+}
+
+TEST(ClusterConnection, refuses_a_unix_socket_as_a_seed) {
+    EXPECT_THROW(cluster_connection{std::vector<std::string>{"unix:///nowhere"}}, std::system_error);
 }
 
 } // namespace

@@ -443,6 +443,24 @@ TEST_F(Conversation, a_server_that_accepts_no_data_is_given_up_at_the_command_ti
     EXPECT_FALSE(with->is_open());
 }
 
+TEST_F(Conversation, a_command_keeps_waiting_while_replies_to_earlier_ones_arrive) {
+    open();
+    there.answer = [](const argv&) { return ""; };
+    talk::handle last;
+    for (int i = 0; i < 4; ++i) {
+        last = ask({"GET", "large"});
+    }
+    std::function<void()> answer_slowly = [&] {
+        waiting_clock::time += 900ms;
+        there.answers[1] += "+OK\r\n";
+        there.while_receiving = answer_slowly;
+    };
+    there.while_receiving = answer_slowly;
+    EXPECT_TRUE(wait(last));
+    EXPECT_EQ(last->answer, reply::status("OK"));
+    there.while_receiving = nullptr;
+}
+
 TEST_F(Conversation, an_invalid_reply_ends_the_connection) {
     there.answer = [](const argv&) { return "+OK\r\n+OK\r\n"; };
     expect_failure(ask({"PING"}), errc::protocol, "unexpected data after the reply");
@@ -700,6 +718,16 @@ protected:
     std::function<void()> while_searching;
     int searches = 0;
 };
+
+TEST_F(ConversationWithSentinels, repeats_answered_releases_once_and_only_to_another_master) {
+    ASSERT_TRUE(wait(ask_to_release()));
+    for (const int expected : {1, 2}) {
+        with->drop(talk::any_stream);
+        EXPECT_TRUE(with->finish(in(1s)));
+        EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "a"}), expected);
+        ++master->port;
+    }
+}
 
 TEST_F(ConversationWithSentinels, asks_for_the_master_twice_a_second) {
     for (int i = 0; i < 2; ++i) {

@@ -141,6 +141,7 @@ TEST_F(QuestionQueueOfASet, the_next_master_hears_of_the_latest_releases_too) {
     const auto asked = ask({"PING"});
     EXPECT_TRUE(old->is_free()) << "too old to be unknown to anybody";
     break_stream();
+    all.note_login(true);
     EXPECT_EQ(send(), octets + "*1\r\n$4\r\nPING\r\n");
     EXPECT_TRUE(hear(reply::integer(1), false));
     EXPECT_EQ(late->answer, reply::integer(0)) << "what was told stays";
@@ -324,7 +325,21 @@ TEST_F(QuestionQueueOfASet, only_releases_are_kept_and_for_five_seconds_from_the
     EXPECT_TRUE(given_back->is_free());
 }
 
-TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {
+TEST_F(QuestionQueueOfASet, forgets_no_release_until_there_is_a_master_again) {
+    const auto given_back = release();
+    send();
+    hear(reply::integer(1));
+    break_stream();
+    EXPECT_TRUE(all.has_any_before({}));
+    set_clock::time += 1min;
+    ask({"PING"});
+    EXPECT_FALSE(given_back->is_free());
+    all.note_login(false);
+    ask({"PING"});
+    EXPECT_TRUE(given_back->is_free());
+}
+
+TEST_F(QuestionQueueOfASet, keeps_the_latest_2000_releases) {
     const auto carry_out = [&](handle asked) {
         send();
         hear(reply::integer(1));
@@ -332,9 +347,10 @@ TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {
     };
     const auto first = carry_out(release());
     break_stream();
+    all.note_login(true);
     carry_out(first); // it still counts as one
     const auto second = carry_out(release());
-    for (int i = 1; i < 10'000; ++i) {
+    for (int i = 1; i < 2'000; ++i) {
         carry_out(ask({"DEL"}, true));
     }
     ask({"PING"});

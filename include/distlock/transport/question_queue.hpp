@@ -42,11 +42,11 @@ public:
         : monitor_{monitor}
         , keeps_releases_{moves} {}
 
-    bool empty() const noexcept { return unsent_.empty() && asked_.empty(); }
-    /// True if there is one from before `when`, or a release that the server has refused for now.
+    bool empty() const noexcept { return unsent_.empty() && asked_.empty() && !are_kept_in_doubt_; }
+    /// True if there is one from before `when`, or a release that the server has refused for now, or may not know.
     bool has_any_before(time_point when) const noexcept {
         const auto is_old = [when](const question_type* first) { return first != nullptr && first->asked_at < when; };
-        return !refused_.empty() || is_old(unsent_.first()) || is_old(asked_.first());
+        return !refused_.empty() || are_kept_in_doubt_ || is_old(unsent_.first()) || is_old(asked_.first());
     }
     void add(handle one) noexcept {
         one->asked_at = Clock::now();
@@ -66,6 +66,16 @@ public:
         constexpr std::chrono::milliseconds moment{100};
         if (now - refused_at_ > moment) {
             unsent_.append(std::move(refused_));
+        }
+    }
+
+    /// Called after each login. Another server may not know the latest releases, so it gets them first.
+    void note_login(bool is_another_server) noexcept {
+        are_kept_in_doubt_ = false;
+        if (is_another_server) {
+            kept_.append(std::move(unsent_));
+            unsent_ = std::move(kept_);
+            kept_count_ = 0;
         }
     }
 
@@ -135,9 +145,8 @@ public:
         out_.clear();
         gone_ = 0;
         const bool has_unanswered = !asked_.empty();
-        auto releases = std::move(kept_);
-        kept_count_ = 0;
-        releases.append(std::move(refused_));
+        are_kept_in_doubt_ = !kept_.empty();
+        auto releases = std::move(refused_);
         const bool is_nonsense = ec == errc::protocol; // only the oldest got the invalid reply; the others got none
         while (!asked_.empty()) {
             auto each = asked_.take_first();
@@ -215,8 +224,9 @@ private:
     /// Forgets releases that every server has heard of by now: replicas, and the sentinels' choice of the next master, are seconds behind at most.
     void forget_releases(time_point now) noexcept {
         constexpr std::chrono::seconds longest_failover{5};
-        constexpr std::size_t most = 10'000;
-        while (!kept_.empty() && (now - kept_.first()->asked_at > longest_failover || kept_count_ > most)) {
+        constexpr std::size_t most = 2'000; // about 2 MB, which every command has to wait behind after a failover
+        while (!are_kept_in_doubt_ && !kept_.empty() &&
+               (now - kept_.first()->asked_at > longest_failover || kept_count_ > most)) {
             --kept_count_;
             settle(kept_.take_first(), {}, nullptr);
         }
@@ -259,7 +269,8 @@ private:
     bool keeps_releases_;
     chain<question_type> kept_; // carried out, but maybe unknown to the next master
     std::size_t kept_count_ = 0;
-    std::string out_; // what is being sent; `gone_` octets of it have been
+    bool are_kept_in_doubt_ = false; // there has been no login since their connection broke
+    std::string out_;                // what is being sent; `gone_` octets of it have been
     std::size_t gone_ = 0;
     time_point filled_at_{};
     time_point refused_at_{};
