@@ -133,13 +133,15 @@ private:
     private:
         void remove(bool forgets) {
             auto* const mine = with_.core_.load();
-            if (mine->generation == detail::fork_generation()) { // else it was never added in this process
+            // An inherited registration has its place in the parent's queue, even if the child has a queue of its own by now.
+            if (generation_ == detail::fork_generation() && mine->generation == generation_) {
                 mine->rounds.remove(renewal_, !mine->thread.is_current(), forgets);
             }
         }
 
         watchdog& with_;
         scheduled_renewal renewal_;
+        std::uint64_t generation_ = detail::fork_generation();
     };
 
     core& core_of_this_process() {

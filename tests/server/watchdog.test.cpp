@@ -525,5 +525,25 @@ TEST_F(Watchdog, a_fork_in_the_middle_of_a_callback_does_the_child_no_harm) {
     slow.may_go = true;
 }
 
+TEST_F(Watchdog, a_child_that_destroys_an_inherited_lock_still_renews_its_own) {
+    auto options = watched();
+    options.ttl = 3s;
+    std::optional<lock_type> inherited{std::in_place, redis, "k", options};
+    inherited->lock();
+    const auto child = [&] {
+        ::alarm(60); // ends a child that hangs
+        lock_type own{redis, "child", options};
+        own.lock();
+        inherited.reset();
+        if (dog.count().registered != 1) {
+            ::_exit(1);
+        }
+        const bool is_renewed = eventually([&] { return dog.count().renewals > 0; });
+        own.release();
+        return is_renewed ? 0 : 2;
+    };
+    EXPECT_EQ(in_a_fork(child), 0);
+}
+
 } // namespace
 } // namespace distlock::test
