@@ -14,15 +14,14 @@
 
 int main(int argc, char** argv) try {
     using namespace std::chrono_literals;
-    using masters_of = distlock::quorum<distlock::hiredis_connection>;
     if (argc < 2) {
         std::cerr << "usage: redlock URL...\n";
         return 2;
     }
     const std::vector<std::string> urls{argv + 1, argv + argc};
 
-    masters_of masters{urls};
-    distlock::watchdog<masters_of> watchdog{urls}; // renews by quorum, over connections of its own
+    distlock::quorum<distlock::hiredis_connection> masters{urls};
+    distlock::watchdog watchdog{masters}; // renews over the same connections, with the same patience
     distlock::redlock lock{
         masters, "orders:42", {.ttl = 10s, .fenced = true, .watchdog = &watchdog, .give_up_after = 2s}};
 
