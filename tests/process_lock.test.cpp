@@ -375,5 +375,24 @@ TEST_F(ProcessLock, can_be_made_recursive) {
     EXPECT_EQ(lock.acquired, 1);
 }
 
+TEST_F(ProcessLock, is_still_whole_when_its_own_lock_runs_the_last_callbacks) {
+    static int monitors = 0;
+    struct clock : lease_clock {
+        struct monitor : lease_clock::monitor {
+            monitor() { ++monitors; }
+            ~monitor() { --monitors; }
+        };
+    };
+    struct own_lock : fake_lock {
+        own_lock(int& monitors_at_end, const std::string&, const lock_options&)
+            : seen{monitors_at_end} {}
+        ~own_lock() { seen = monitors; }
+        int& seen;
+    };
+    int seen = 0;
+    { const process_lock<own_lock, clock> ends{seen, "k", {}, {}}; }
+    EXPECT_EQ(seen, 1);
+}
+
 } // namespace
 } // namespace distlock::test

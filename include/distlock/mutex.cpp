@@ -30,6 +30,7 @@
 #include <exception>
 #include <memory>
 #include <new>
+#include <optional>
 #include <sstream>
 #include <stop_token>
 #include <string>
@@ -115,7 +116,7 @@ public:
     }
     std::uint64_t fence() override {
         const auto& its = here_.get();
-        const bool is_fenced = its.lock.fenced();
+        const bool is_fenced = its.lock->fenced();
         if (!is_fenced || !its.shared.owns_lock()) { // another thread's number would let a late write through
             throw std::system_error{is_fenced ? errc::not_held : errc::invalid_argument,
                                     "fence " + detail::in_quotes(its.shared.key()) +
@@ -128,7 +129,7 @@ private:
     /// A forked child makes its own, because the parent's may have been in use by threads that do not exist in the child.
     struct in_process {
         in_process(Conn& conn, const std::string& key, const lock_options& options)
-            : lock{conn, key, options} {}
+            : lock{std::in_place, conn, key, options} {}
         in_process(const in_process&) = delete;
         in_process& operator=(const in_process&) = delete;
         /// The lock's destructor releases what this thread owns. If another thread still owns the lock, it may be at work: leave the key until
@@ -136,12 +137,13 @@ private:
         ~in_process() {
             if (!shared.owns_lock()) {
                 std::error_code none_held;
-                lock.detach(none_held);
+                lock->detach(none_held);
             }
+            lock.reset(); // before `shared`, which a last on_loss may use
         }
 
-        redis_lock<Conn> lock;
-        process_lock<redis_lock<Conn>> shared{lock};
+        std::optional<redis_lock<Conn>> lock;
+        process_lock<redis_lock<Conn>> shared{*lock};
     };
 
     lock_options options_for(const distlock_how& how) {

@@ -89,7 +89,9 @@ public:
     process_lock(const process_lock&) = delete;
     process_lock& operator=(const process_lock&) = delete;
     /// No thread may hold the lock or wait for it.
-    ~process_lock() = default;
+    ~process_lock() {
+        own_.reset(); // first, because its last callbacks may use this object
+    }
 
     /// Waits for the other threads first, and then acquires the lock as Lock does, in the time that is left.
     /// try_lock() does not wait: it returns false if another thread has the lock. Fails with
