@@ -103,8 +103,8 @@ public:
         const auto cancelled = from_->waits.get().get_token();
         constexpr double years = 1e9; // longer waits never end, as with a std::timed_mutex
         if (!(seconds >= years)) {
-            return its.try_lock_for(std::chrono::duration<double>{std::max(0.0, seconds)},
-                                    cancelled); // (0 is also for NaN)
+            // NaN becomes 0 too.
+            return its.try_lock_for(std::chrono::duration<double>{std::max(0.0, seconds)}, cancelled);
         }
         its.lock(cancelled);
         return true;

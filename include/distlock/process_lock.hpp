@@ -314,8 +314,8 @@ private:
     pass_options options_;
     detail::turn<Clock> turn_;
     std::atomic<std::uint64_t> outages_{0}; // how often lock() has given up; changed by the thread whose turn it is
-    std::atomic<time_point> failing_since_{
-        time_point::max()}; // all attempts to acquire the lock since then have failed
+    // All attempts to acquire the lock since then have failed.
+    std::atomic<time_point> failing_since_{time_point::max()};
     // Only the thread whose turn it is uses the lock and these members.
     std::uint32_t passes_ = 0; // how often this lease was passed on
     duration need_{0};         // with less than this left, the lease is not passed on

@@ -140,8 +140,8 @@ private:
     std::atomic<bool> active_{false};
     std::atomic<time_point> valid_until_{time_point{}};
     std::atomic<loss_reason> loss_{loss_reason::none};
-    std::atomic<bool> is_unanswered_{
-        false}; // the last extension is under way or did not get through; see overdue_reason()
+    // The last extension is under way or did not get through; see overdue_reason().
+    std::atomic<bool> is_unanswered_{false};
     std::mutex stop_mutex_;
     std::stop_source stop_{std::nostopstate};
 };
