@@ -4,6 +4,7 @@
 
 #include "support/counting_clock.hpp"
 #include "support/eventually.hpp"
+#include "support/manual_clock.hpp"
 
 #include <gtest/gtest.h>
 
@@ -392,6 +393,54 @@ TEST_F(ProcessLock, is_still_whole_when_its_own_lock_runs_the_last_callbacks) {
     int seen = 0;
     { const process_lock<own_lock, clock> ends{seen, "k", {}, {}}; }
     EXPECT_EQ(seen, 1);
+}
+
+/// In virtual time: another thread has the turn, and has just sent a command.
+class ProcessLockBehindACommand : public testing::Test {
+protected:
+    struct clock : lease_clock {
+        static time_point now() { return manual_clock::now(); }
+        static void sleep_until(time_point wake, const std::stop_token& stop) { manual_clock::sleep_until(wake, stop); }
+        struct monitor : lease_clock::monitor {
+            static void wait_until(time_point wake) { manual_clock::sleep_until(wake); }
+        };
+    };
+    struct asking_lock : fake_lock {
+        lease_clock::time_point unanswered_since() const noexcept { return sent; }
+        lease_clock::time_point sent = manual_clock::start();
+    };
+
+    ProcessLockBehindACommand() { manual_clock::reset(); }
+
+    std::error_code error_of_a_wait(std::chrono::milliseconds wait, const std::stop_token& stop = {}) {
+        const std::lock_guard guard{it};
+        std::error_code ec;
+        std::jthread{[&] { EXPECT_FALSE(it.try_lock_for(wait, stop, ec)); }}.join();
+        return ec;
+    }
+
+    asking_lock lock;
+    process_lock<asking_lock, clock> it{lock, {.longest_run = 1h}}; // no pause for other processes
+};
+
+TEST_F(ProcessLockBehindACommand, an_answer_that_is_on_its_way_is_no_outage) {
+    manual_clock::at(70ms, [this] { lock.sent = manual_clock::now(); }); // the next command follows at once
+    EXPECT_FALSE(error_of_a_wait(50ms));
+    EXPECT_EQ(manual_clock::elapsed(), 70ms);
+}
+
+TEST_F(ProcessLockBehindACommand, the_answer_gets_100_ms_more_unless_it_is_a_second_late) {
+    EXPECT_EQ(error_of_a_wait(50ms), errc::unreachable);
+    EXPECT_EQ(manual_clock::elapsed(), 150ms);
+    EXPECT_EQ(error_of_a_wait(850ms), errc::unreachable);
+    EXPECT_EQ(manual_clock::elapsed(), 1s);
+}
+
+TEST_F(ProcessLockBehindACommand, a_stop_ends_the_wait_for_the_answer) {
+    std::stop_source stop;
+    manual_clock::at(62ms, [&] { stop.request_stop(); });
+    EXPECT_EQ(error_of_a_wait(50ms, stop.get_token()), errc::cancelled);
+    EXPECT_EQ(manual_clock::elapsed(), 62ms);
 }
 
 } // namespace

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/no_connection.hpp"
 #include "distlock/engine/lockable.hpp"
@@ -205,10 +206,10 @@ private:
             complaint = "this thread already owns the lock";
         } else if (!stop.stop_requested() && (turn_.is_mine() || turn_.take(limit, stop))) {
             return enter(limit, stop, outages, ec, why);
-        } else if (stop.stop_requested()) {
+        } else if (const bool is_outage = nobody_knows_who_has_it(begun, limit.waits, stop); stop.stop_requested()) {
             ec = errc::cancelled;
             complaint = "a stop was requested";
-        } else if (nobody_knows_who_has_it(begun, limit.waits)) {
+        } else if (is_outage) {
             ec = errc::unreachable;
             complaint = "the thread that asks the server for the lock gets no useful answer";
         }
@@ -220,19 +221,31 @@ private:
 
     /// True if the threads that ask the server for the lock have had no useful answer for at least three quarters of the caller's wait, and for 20 ms.
     /// If the caller did not wait, they must have had none for a second, because a distant server may just be slow.
-    bool nobody_knows_who_has_it(time_point begun, bool has_waited) const noexcept {
+    /// An answer may be on its way, so it gets as much time to arrive as the last answer to any other wait.
+    bool nobody_knows_who_has_it(time_point begun, bool has_waited, const std::stop_token& stop) const {
         if constexpr (requires { lock_.unanswered_since(); }) {
-            const auto since = std::min(lock_.unanswered_since(), failing_since_.load());
-            const auto now = Clock::now();
-            const auto nearly_all_the_time =
-                begun + (now - begun) / 4; // threads that come together do not ask together
             constexpr std::chrono::milliseconds worth_waiting{20};
             constexpr std::chrono::seconds worth_nothing{1};
-            return since <= nearly_all_the_time &&
-                   now - since >= (has_waited ? duration{worth_waiting} : worth_nothing);
-        } else {
-            return false;
+            constexpr std::chrono::milliseconds moment{5};
+            const auto ended = Clock::now();
+            // Not the whole wait, because threads that come together do not ask together.
+            const auto long_ago =
+                std::min(begun + (ended - begun) / 4, ended - (has_waited ? duration{worth_waiting} : worth_nothing));
+            for (auto now = ended; !stop.stop_requested(); now = Clock::now()) {
+                const auto unanswered = lock_.unanswered_since();
+                if (failing_since_.load() <= long_ago) {
+                    return true;
+                }
+                if (unanswered > long_ago) {
+                    return false;
+                }
+                if (now - ended >= detail::shortest_exchange || now - unanswered >= worth_nothing) {
+                    return true;
+                }
+                Clock::sleep_until(now + moment, stop);
+            }
         }
+        return false;
     }
 
     /// Called when it is this thread's turn. Goes on with the lease that the last thread passed on, if enough of it
