@@ -43,7 +43,8 @@ public:
     redlock(quorum<Conn, Clock>& masters, std::string key, lock_options options = {}, Retry retry = usual_pace())
         : base{masters, std::move(key), std::move(options), std::move(retry)} {}
 
-    /// Returns the default retry policy. Masters do not wake waiters, so these ask every few milliseconds.
+    /// Returns the default retry policy. Masters do not wake waiters, so these ask every few milliseconds. With any policy, a waiter
+    /// who is not next may pause for longer, up to 0.75 s, so that a crowd does not overload the masters.
     static Retry usual_pace() {
         if constexpr (std::is_same_v<Retry, retry::backoff>) {
             return {std::chrono::milliseconds{1}, std::chrono::milliseconds{10}};

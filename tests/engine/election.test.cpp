@@ -105,7 +105,8 @@ protected:
     ~Election() override { EXPECT_EQ(masters.plan.size(), 0U) << "planned rounds never came"; }
 
     const round granted{reply::status("OK")}, numbered{reply::integer(41)}, done{reply::integer(1)};
-    const round busy{}, outvoted{.left_parts = true}, split{.left_parts = true, .is_split = true};
+    const round busy{reply::integer(-7)}, outvoted{reply::integer(-7), true}, not_next{},
+        split{.left_parts = true, .is_split = true};
     const round silence{.error = errc::unknown_outcome};
     const std::string first_question = "acquire for 30000, rank -1 for 200";
     const std::string confirmation = "confirm for 30000, number 0";
@@ -258,6 +259,26 @@ TEST_F(Election, does_not_count_a_pause_as_time_without_an_answer) {
     masters.plan = {busy, busy, busy, granted, done};
     impatient.lock();
     EXPECT_EQ(masters.time_given, 1s);
+}
+
+TEST_F(Election, asks_less_often_only_while_another_waiter_is_next) {
+    const auto pauses_after = [&](const round& each) {
+        elected_lock eager{masters, {}, 1ms};
+        masters.plan.assign(100, each.after(10ms));
+        masters.plan.insert(masters.plan.end(), {granted, done});
+        const auto begun = manual_clock::now();
+        eager.lock();
+        return manual_clock::now() - begun - 100 * 10ms;
+    };
+    EXPECT_EQ(pauses_after(busy), 100ms);
+    EXPECT_GT(pauses_after(not_next), 5s);
+}
+
+TEST_F(Election, keeps_no_place_while_another_waiter_is_next) {
+    masters.plan = {busy, {.left_parts = true}, done, outvoted, done, granted, done};
+    lock.lock();
+    EXPECT_EQ(masters.log.at(2), "give back, rank -1 for 250");
+    EXPECT_EQ(masters.log.at(4), "give back, rank 96 for 250");
 }
 
 TEST_F(Election, writes_the_fencing_number_back) {

@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <optional>
@@ -35,6 +36,28 @@ protected:
     bool yields = false;
     std::error_code ec;
 };
+
+// ---- other waiters
+
+TEST_F(Pacing, standing_back_is_limited_by_the_wait_so_far_the_answer_and_the_time_left) {
+    policy.length = 1ms;
+    const auto longest = [&](const wait_limit& limit, lease_clock::duration waited, lease_clock::duration answer) {
+        auto it = made(limit);
+        const auto now = t0 + waited;
+        busy(it, now - answer, answer);
+        it.stand_back();
+        auto end = now;
+        for (std::uint64_t random = 0; random < 2'000'000'000; random += 1'000'000) {
+            end = std::max(end, it.after_busy(now, random, yields, ec).value());
+        }
+        return end - now;
+    };
+    EXPECT_EQ(longest(for_ever, 10s, 20ms), 750ms);
+    EXPECT_EQ(longest(for_ever, 100ms, 20ms), 50ms);
+    EXPECT_EQ(longest(for_ever, 10s, 1ms), 64ms);
+    EXPECT_EQ(longest(until(10s), 9800ms, 20ms), 100ms);
+    EXPECT_EQ(longest(for_ever, 10s, 0ms), 1ms) << "never shorter than the policy says";
+}
 
 // ---- exchanges
 

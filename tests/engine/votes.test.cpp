@@ -194,5 +194,10 @@ TEST_F(Votes, against_are_the_first_one_unless_a_later_one_is_a_worse_loss) {
     EXPECT_EQ(merged(release, of({no(reply::integer(0)), no()})), reply::integer(0));
 }
 
+TEST_F(Votes, another_waiter_comes_first_only_if_no_master_names_an_owner) {
+    EXPECT_EQ(merged(acquire, of({no(), no(), asked()})), reply::nil());
+    EXPECT_EQ(merged(acquire, of({no(), no(reply::integer(-7)), no()})), reply::integer(-7));
+}
+
 } // namespace
 } // namespace distlock::detail

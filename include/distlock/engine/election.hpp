@@ -72,6 +72,13 @@ private:
         return met;
     }
 
+    /// A crowd that keeps asking slows down the masters and the waiter who is next. But split votes have to be decided soon.
+    void note_busy(const reply& answer, pacing<Retry>& pace) override {
+        if (this->protocol_.is_kept_for_another(answer) && !this->server_.is_split()) {
+            pace.stand_back();
+        }
+    }
+
     /// Gives up our place, so that the masters do not keep the lock for us.
     void leave() override {
         if (!exchange<Conn>::hands_over || !std::exchange(has_place_, false)) {
@@ -86,9 +93,10 @@ private:
         base::leave();
     }
 
-    /// Gives back our part of the votes, but keeps our place. Returns false if a master may still hold the lock for us.
+    /// Gives back our part of the votes, but as a rule keeps our place. Returns false if a master may still hold the lock for us.
     bool give_back(pacing<Retry>& pace) {
-        const auto rank = std::max<std::int64_t>(rank_, 0);
+        // The masters must not keep the lock for a waiter who makes a long pause.
+        const auto rank = pace.stands_back() ? -1 : std::max<std::int64_t>(rank_, 0);
         has_place_ = true;
         const typename Protocol::staying_next for_us{this->protocol_, {name_, rank, moment_}};
         return !this->releaser_.owing() || this->lease_.pay_debts(pace.exchange(Clock::now()));

@@ -184,12 +184,12 @@ private:
     }
 
     /// Returns the answer of the first master that said no; there has to be one. If that is 0 (no key) and another master said -1
-    /// (another owner has the lock), returns -1.
+    /// (another owner has the lock), returns -1. Returns nil (another waiter comes first) only if all of them said so.
     reply negative_answer() {
         reply* common = nullptr;
         for (auto& each : all) {
             if (each.is == vote::state::no &&
-                (common == nullptr || (common->is_integer(0) && each.answer.is_integer(-1)))) {
+                (common == nullptr || common->is_nil() || (common->is_integer(0) && each.answer.is_integer(-1)))) {
                 common = &each.answer;
             }
         }

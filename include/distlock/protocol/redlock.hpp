@@ -33,7 +33,8 @@ public:
     // KEYS[1] the lock, KEYS[2] the fencing counter or the lock again, KEYS[3] who is next, ARGV[1] our token, ARGV[2] the ttl in ms,
     // ARGV[3] the name under which we wait, ARGV[4] our rank, or -1 if we do not wait, ARGV[5] how long to keep our place in ms, ARGV[6] 1 if fenced.
     // Returns the same as SET or, if fenced, the highest number that this master knows, not below its time in us. If another owner has the key,
-    // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters.
+    // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters. But a waiter who is
+    // not next always gets nil, so that it can ask less often.
     // No client can be woken here, so waiters poll. But the lock is kept for the waiter with the highest rank, as long as it asks often enough.
     // Among equals the first name in the alphabet counts. All masters have to agree on who is next: otherwise each could vote for the client
     // nearest to it, again and again. So the rank comes from the client, and not from the time at which its question arrives.
@@ -46,8 +47,9 @@ local mine = tonumber(ARGV[4])
 local rank, first = (redis.call('get', KEYS[3]) or ''):match('(%d+) (.+)')
 rank = tonumber(rank or -1)
 local is_kept = first and first ~= ARGV[3] and (mine < rank or mine == rank and first < ARGV[3])
+if is_kept and mine >= 0 then return false end
 if is_kept or not redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
-  if mine >= 0 and not is_kept then
+  if mine >= 0 then
     redis.call('set', KEYS[3], ARGV[4] .. ' ' .. ARGV[3], 'PX', ARGV[5])
   elseif first == ARGV[3] then
     redis.call('del', KEYS[3])
@@ -59,7 +61,7 @@ if first then redis.call('del', KEYS[3]) end
 if ARGV[6] ~= '1' then return redis.status_reply('OK') end
 local time = redis.call('time')
 return math.max(time[1] * 1000000 + time[2], last))",
-                                                   "96dd77d7d513e9d228ca1277b9640965556aaa0f"};
+                                                   "a1c912053f56752eb2149815360dbff5c2017f93"};
 
     /// A waiting client, as the masters see it.
     struct waiter {
@@ -131,6 +133,9 @@ return held == ARGV[1] and 1 or -1)",
     verdict acquired(const reply& answer) const noexcept {
         return answer.is_integer() && answer.as_integer() < 0 ? verdict::busy : exclusive::acquired(answer);
     }
+
+    /// Whether this answer to acquire_in_turn() says that another waiter comes first.
+    bool is_kept_for_another(const reply& answer) const noexcept { return answer.is_nil() && !next_key_.empty(); }
 
     /// Returns one more than the highest number that the quorum knows; 0 without fencing. Each granted number was written back to a
     /// quorum, and any two quorums have a master in common, so this number is higher than all before.

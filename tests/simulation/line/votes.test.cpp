@@ -75,6 +75,14 @@ TEST_F(Votes, who_finds_it_taken_hears_whether_it_is_by_the_same_owner) {
     EXPECT_EQ(answer_to("b3", "b", does_not_wait), reply::nil()) << "nobody has it, but it is kept for c";
 }
 
+TEST_F(Votes, a_waiter_hears_whether_it_is_next) {
+    EXPECT_TRUE(ask("a1", "a", does_not_wait));
+    EXPECT_FALSE(lock.is_kept_for_another(answer_to("b1", "b", 1)));
+    EXPECT_TRUE(lock.is_kept_for_another(answer_to("c1", "c", 0)));
+    EXPECT_FALSE(lock.is_kept_for_another(answer_to("c2", "c", 2)));
+    EXPECT_TRUE(lock.is_kept_for_another(answer_to("b2", "b", 1)));
+}
+
 // Otherwise each master would keep the lock for the client beside it.
 TEST_F(Votes, among_equals_all_masters_choose_the_same) {
     EXPECT_TRUE(ask("x1", "x", does_not_wait));
