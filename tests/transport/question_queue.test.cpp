@@ -149,6 +149,16 @@ TEST_F(QuestionQueueOfASet, the_next_master_hears_of_the_latest_releases_too) {
     EXPECT_TRUE(asked->is_settled());
 }
 
+TEST_F(QuestionQueue, sends_a_long_queue_in_pieces) {
+    const std::string large(40'000, 'x');
+    const auto size = ask({large})->octets.size();
+    ask({large});
+    const auto last = ask({large});
+    EXPECT_EQ(send().size(), 2 * size);
+    EXPECT_FALSE(last->is_sent());
+    EXPECT_EQ(send().size(), size);
+}
+
 TEST_F(QuestionQueue, a_refused_release_goes_out_again_after_a_moment) {
     const auto given_back = release();
     const auto octets = send();

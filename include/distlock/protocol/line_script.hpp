@@ -215,6 +215,8 @@ for i = 1, #KEYS, step do
         pause = time
         call('hset', asked, token, now + time + responds + 250 .. ' ' .. limit .. ' ' .. responds)
       end
+      -- What an earlier line has seen says nothing about this one.
+      if pcall_('exists', waiting) == 0 then call('hdel', asked, 'seen') end
       -- If one of these commands is forbidden, no key may stay for ever. So PEXPIRE comes first, and again if there was no key yet.
       local is_new = call('pexpire', asked, 2500) == 0
       call('zadd', waiting, 'NX', us - waited, token)
@@ -272,6 +274,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "a6fa5de50b4fb440de47bfca241bd89771acd132"};
+inline constexpr script line_script{line_text.text(), "77a52cb832c08f884f418383afb1d963e13f23c3"};
 
 } // namespace distlock::protocol

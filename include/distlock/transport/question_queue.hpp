@@ -232,13 +232,14 @@ private:
         }
     }
 
-    /// Joins all unsent commands, so that they are sent together.
+    /// Joins unsent commands, so that they are sent together. Not too many, because even a slow network has to take them within one time-out.
     void fill(std::uint64_t stream, bool only_releases, const std::string& no_scripts) noexcept {
         out_.clear();
         gone_ = 0;
         filled_at_ = Clock::now();
         chain<question_type> waiting;
-        while (!unsent_.empty()) {
+        constexpr std::size_t enough = 65'536;
+        while (!unsent_.empty() && out_.size() < enough) {
             auto next = unsent_.take_first();
             if (only_releases && !next->is_release) {
                 waiting.push_back(std::move(next));
@@ -259,7 +260,9 @@ private:
             next->was_sent_early = only_releases;
             asked_.push_back(std::move(next));
         }
-        unsent_ = std::move(waiting);
+        while (!waiting.empty()) {
+            unsent_.push_front(waiting.take(*waiting.last()));
+        }
     }
 
     calling_mutex<Clock>& monitor_;
