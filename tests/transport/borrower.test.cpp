@@ -555,5 +555,16 @@ TEST_F(Borrower, its_destructor_reads_nothing_in_a_forked_child) {
     EXPECT_EQ(test::in_a_fork(child), 0);
 }
 
+TEST_F(Borrower, a_lock_with_its_own_connection_sends_the_releases_that_others_have_left) {
+    transport other{access};
+    other.keep_apart(100ms);
+    other.execute(ping, in(1s), ec);
+    there.is_down = true;
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "left"}, in(1s), ec);
+    there.is_down = false;
+    other.execute(ping, in(1s), ec);
+    EXPECT_TRUE(there.has_heard({"DEL", "left"}));
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -729,6 +729,29 @@ TEST_F(ConversationWithSentinels, repeats_answered_releases_once_and_only_to_ano
     }
 }
 
+TEST_F(ConversationWithSentinels, after_a_pause_no_thread_sends_to_the_old_master) {
+    waiting_clock::time += 2s;
+    ++master->port;
+    talk::handle second;
+    while_searching = [&] { second = ask({"SET", "k"}); };
+    ask({"PING"});
+    ASSERT_TRUE(second && wait(second));
+    EXPECT_EQ(second->stream, 2U);
+}
+
+// A caller that can be stopped waits in short steps, so it always seems to have little time.
+TEST_F(ConversationWithSentinels, each_attempt_to_connect_gets_more_time_than_the_last) {
+    with->drop(talk::any_stream);
+    there.connecting = stream::progress::pending;
+    for (const auto expected : {250ms, 500ms, 1000ms, 1000ms}) {
+        EXPECT_EQ(time_taken_by([&] {
+                      while (with->ready(in(50ms)) == readiness::later) {
+                      }
+                  }),
+                  expected);
+    }
+}
+
 TEST_F(ConversationWithSentinels, asks_for_the_master_twice_a_second) {
     for (int i = 0; i < 2; ++i) {
         EXPECT_FALSE(searches_after(499ms));

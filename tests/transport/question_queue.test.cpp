@@ -349,7 +349,7 @@ TEST_F(QuestionQueueOfASet, forgets_no_release_until_there_is_a_master_again) {
     EXPECT_TRUE(given_back->is_free());
 }
 
-TEST_F(QuestionQueueOfASet, keeps_the_latest_2000_releases) {
+TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {
     const auto carry_out = [&](handle asked) {
         send();
         hear(reply::integer(1));
@@ -360,7 +360,7 @@ TEST_F(QuestionQueueOfASet, keeps_the_latest_2000_releases) {
     all.note_login(true);
     carry_out(first); // it still counts as one
     const auto second = carry_out(release());
-    for (int i = 1; i < 2'000; ++i) {
+    for (int i = 1; i < 10'000; ++i) {
         carry_out(ask({"DEL"}, true));
     }
     ask({"PING"});

@@ -230,12 +230,12 @@ for i = 1, #KEYS, step do
       last = waiter(-1) == token
       if not last then stay(1000) end
     end
-    local is_gap = holders == 0 and waited >= 0 and math.abs(now + (call('hget', asked, 'free') or now)) < 25
+    local is_gap = holders == 0 and math.abs(now + (call('hget', asked, 'free') or now)) < 25
     if not is_gap or waiter(0) == token then admit() end
     if not ours then
       if waited < 0 then
         leave(token)
-        admit() -- those behind us may enter where we could not
+        if not is_gap then admit() end -- those behind us may enter where we could not
       else
         -- The first and the last also ask when the current lease ends. Beside clients that wake nobody they poll: at uneven intervals,
         -- which grow slowly while the same client keeps the lock.
@@ -274,6 +274,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "77a52cb832c08f884f418383afb1d963e13f23c3"};
+inline constexpr script line_script{line_text.text(), "19f937e6f753f9a182ea972b0114a0f443fabf98"};
 
 } // namespace distlock::protocol

@@ -307,6 +307,9 @@ private:
     }
     void queue(const handle& asked, time_point until) {
         last_shared_ = is_apart_ && !own_ ? asked : nullptr;
+        if (own_) {
+            here().common.go_on(); // it may hold releases, and have no other user
+        }
         line().ask(asked, until);
     }
     static bool is_confirmed_release(const handle& asked) noexcept {

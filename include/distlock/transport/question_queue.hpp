@@ -224,7 +224,7 @@ private:
     /// Forgets releases that every server has heard of by now: replicas, and the sentinels' choice of the next master, are seconds behind at most.
     void forget_releases(time_point now) noexcept {
         constexpr std::chrono::seconds longest_failover{5};
-        constexpr std::size_t most = 2'000; // about 2 MB, which every command has to wait behind after a failover
+        constexpr std::size_t most = 10'000; // about 12 MB, which every command has to wait behind after a failover
         while (!are_kept_in_doubt_ && !kept_.empty() &&
                (now - kept_.first()->asked_at > longest_failover || kept_count_ > most)) {
             --kept_count_;

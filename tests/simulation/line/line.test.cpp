@@ -176,6 +176,12 @@ TEST_F(LineInAGap, a_new_waiter_does_not_close_it) {
     EXPECT_TRUE(polls());
 }
 
+TEST_F(LineInAGap, nor_does_a_last_attempt) {
+    simulated_.run({"EVAL", protocol::line_script.text, "3", "k", "k:distlock.waiting{k}", "k:distlock.asked{k}", "ask",
+                    other, "60000", "1", "-1", "50"});
+    EXPECT_TRUE(polls());
+}
+
 TEST_F(LineInAGap, the_first_in_line_gives_way_only_once) {
     ASSERT_TRUE(polls());
     redis_.advance(1'500'000);

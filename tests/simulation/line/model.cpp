@@ -101,8 +101,12 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
     }
     const bool is_last = pause == 200;
     const bool is_gap = holders_.empty() && free_ && now_ + *free_ < 25;
-    if (is_gap && q.waits() && line_.front().token != q.token) {
-        bells_.erase(q.token);
+    if (is_gap && line_.front().token != q.token) {
+        if (q.waits()) {
+            bells_.erase(q.token);
+        } else {
+            leave(q.token);
+        }
         return pause;
     }
     admit(q.token);
