@@ -54,6 +54,18 @@ public:
         sha1_.assign(loaded->str, static_cast<std::size_t>(loaded->len));
     }
 
+    /// Sends the commands of a redis_lock instead. If it does not wait for the release, the next call reads that reply.
+    void cycle_of_a_lock(bool waits) {
+        call({"SET", key, token, "NX", "PX", "30000"});
+        const auto& release = protocol::queued::hand_over_script;
+        send({waits ? "EVALSHA" : "EVAL", waits ? release.sha1 : release.text, "1", key, token,
+              "bench:raw:distlock.waiting{bench:raw}", "bench:raw:distlock.asked{bench:raw}"});
+        if (waits && receive()->integer != 1) {
+            throw std::runtime_error{"a raw cycle has failed"};
+        }
+    }
+    void read_outstanding() { receive(); }
+
     void cycle() {
         const auto granted = call({"SET", key, token, "NX", "PX", "30000"});
         const auto released = call({"EVALSHA", sha1_, "1", key, token});
@@ -74,22 +86,39 @@ private:
 
     template <std::size_t Count>
     std::unique_ptr<redisReply, free_reply> call(const std::string_view (&argv)[Count]) {
+        send(argv);
+        return receive();
+    }
+
+    template <std::size_t Count>
+    void send(const std::string_view (&argv)[Count]) {
         std::array<const char*, Count> words;
         std::array<std::size_t, Count> lengths;
         for (std::size_t i = 0; i < Count; ++i) {
             words[i] = argv[i].data();
             lengths[i] = argv[i].size();
         }
-        std::unique_ptr<redisReply, free_reply> answer{static_cast<redisReply*>(
-            redisCommandArgv(context_.get(), static_cast<int>(Count), words.data(), lengths.data()))};
-        if (!answer) {
-            throw std::runtime_error{context_->errstr};
+        redisAppendCommandArgv(context_.get(), static_cast<int>(Count), words.data(), lengths.data());
+        redisBufferWrite(context_.get(), nullptr); // receive() reports errors
+        ++outstanding_;
+    }
+
+    /// Reads all outstanding replies, and returns the last one.
+    std::unique_ptr<redisReply, free_reply> receive() {
+        std::unique_ptr<redisReply, free_reply> answer;
+        for (; outstanding_ > 0; --outstanding_) {
+            void* next = nullptr;
+            if (redisGetReply(context_.get(), &next) != REDIS_OK) {
+                throw std::runtime_error{context_->errstr};
+            }
+            answer.reset(static_cast<redisReply*>(next));
         }
         return answer;
     }
 
     std::unique_ptr<redisContext, decltype(&redisFree)> context_;
     std::string sha1_;
+    int outstanding_ = 0;
 };
 
 enum class way : std::uint8_t { unix_socket, tcp };
@@ -184,6 +213,18 @@ void uncontended(benchmark::State& state, way how, ending end, double target) {
     state.counters[column::time_to_raw] = all_medians.ratio;
     state.counters[column::commands] = all / ran - 2;
     report(state, all_medians, "raw", target);
+}
+
+/// What the commands of a lock cost without the library: no lock that sends them can be faster.
+void commands_alone(benchmark::State& state, ending end) {
+    const test::redis_server server;
+    raw_pair raw{redisConnectUnix(server.socket_path().c_str())};
+    raw.cycle_of_a_lock(false); // loads the script
+    const auto all_medians = compare(
+        state, [&] { raw.cycle_of_a_lock(end == ending::release); }, [&] { raw.cycle(); },
+        [&] { raw.read_outstanding(); });
+    state.counters[column::per_second] = 1 / all_medians.own;
+    state.counters[column::time_to_raw] = all_medians.ratio;
 }
 
 /// Compares two locks, each with its own connection. `ratio` is the column for the ratio of their times.
@@ -311,6 +352,11 @@ void register_uncontended() {
     add("lock+unlock, Unix socket", way::unix_socket, ending::unlock, 0.70);
     add("lock+release, TCP", way::tcp, ending::release, 1.05);
     add("lock+unlock, TCP", way::tcp, ending::unlock, 0.90);
+    const auto add_commands = [](const char* name, ending end) {
+        benchmark::RegisterBenchmark(name, commands_alone, end)->Iterations(rounds)->UseManualTime();
+    };
+    add_commands("lock+release, its commands alone", ending::release);
+    add_commands("lock+unlock, its commands alone", ending::unlock);
     benchmark::RegisterBenchmark("mutex: lock+unlock", uncontended_mutex, 1.05)->Iterations(rounds)->UseManualTime();
     constexpr int crowded_rounds = 25;
     const auto add_threads = [](const char* name, int threads) {
