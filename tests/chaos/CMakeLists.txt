@@ -12,7 +12,7 @@ if(DISTLOCK_SANITIZE)
     set(seconds 30)
 endif()
 add_test(NAME chaos COMMAND chaos --duration ${seconds}s)
-set_tests_properties(chaos PROPERTIES LABELS chaos TIMEOUT 300)
+set_tests_properties(chaos PROPERTIES LABELS chaos TIMEOUT 300 PROCESSORS 3)
 
 # Shows that the run finds violations.
 add_test(NAME chaos.finds.no_lock COMMAND chaos --lock no_lock --duration 6s)
