@@ -5,6 +5,14 @@ find_package(CLI11 REQUIRED)
 
 add_executable(chaos main.cpp run.cpp plan.cpp worker.cpp history.cpp checker.cpp)
 target_link_libraries(chaos PRIVATE distlock_test_support distlock::openssl CLI11::CLI11 distlock_developer)
+if(DISTLOCK_BUILD_COMPILED)
+    target_link_libraries(chaos PRIVATE distlock::mutex)
+    target_compile_definitions(chaos PRIVATE CHAOS_WITH_MUTEX)
+endif()
+if(DISTLOCK_TEST_ASIO AND distlock_has_asio)
+    target_link_libraries(chaos PRIVATE distlock_asio)
+    target_compile_definitions(chaos PRIVATE CHAOS_WITH_ASIO)
+endif()
 
 # Runs all locks side by side. With sanitizers, half the time is enough to see everything.
 set(seconds 60)

@@ -14,6 +14,7 @@
 #include "distlock/sentinel.hpp"
 #include "distlock/watchdog.hpp"
 
+#include "chaos/adapters.hpp"
 #include "chaos/dice.hpp"
 #include "chaos/history.hpp"
 
@@ -100,6 +101,15 @@ void take_turns(Lock& lock, const recorder& log, int thread, std::uint64_t seed)
     }
 }
 
+/// Calls `work` in three threads, each with a number and a seed of its own.
+template <class Work>
+void in_threads(std::uint64_t seed, const Work& work) {
+    std::vector<std::jthread> threads;
+    for (int i = 0; i < 3; ++i) {
+        threads.emplace_back(work, i, seed * 10 + static_cast<std::uint64_t>(i));
+    }
+}
+
 } // namespace
 
 void work(const job& its) {
@@ -135,10 +145,29 @@ void work(const job& its) {
         take_turns(lock, log, 0, seed);
     } else if (its.lock == "process_lock") {
         distlock::process_lock<distlock::redis_lock<hiredis_connection>> lock{server, key, options};
-        std::vector<std::jthread> threads;
-        for (int i = 0; i < 3; ++i) {
-            threads.emplace_back([&, i] { take_turns(lock, log, i, seed * 10 + static_cast<std::uint64_t>(i)); });
-        }
+        in_threads(seed, [&](int thread, std::uint64_t its_seed) { take_turns(lock, log, thread, its_seed); });
+#ifdef CHAOS_WITH_MUTEX
+    } else if (its.lock == "mutex") {
+        const distlock::server redis{its.servers.front()};
+        distlock::mutex shared{redis, key, {.ttl = options.ttl, .fenced = true}};
+        in_threads(seed, [&](int thread, std::uint64_t its_seed) {
+            mutex_adapter lock{shared};
+            take_turns(lock, log, thread, its_seed);
+        });
+#endif
+#ifdef CHAOS_WITH_ASIO
+    } else if (its.lock == "asio_lock") {
+        asio::io_context io;
+        auto keeps_running = asio::make_work_guard(io);
+        const std::jthread loop{[&] { io.run(); }};
+        distlock::asio_pool redis{io, its.servers.front()};
+        options.watchdog = redis.watchdog();
+        in_threads(seed, [&](int thread, std::uint64_t its_seed) {
+            asio_adapter lock{redis, key, options};
+            take_turns(lock, log, thread, its_seed);
+        });
+        keeps_running.reset();
+#endif
     } else if (its.lock == "redlock") {
         distlock::quorum<hiredis_connection> masters{its.servers};
         distlock::redlock lock{masters, key, options};

@@ -12,9 +12,15 @@
 namespace chaos {
 
 /// Those named `over_...` are a redis_lock over that transport. `no_lock` lets everybody in.
-inline constexpr std::array<std::string_view, 11> locks{"redis_lock",    "multi_lock",      "process_lock", "redlock",
-                                                        "watched_lock",  "read_write_lock", "semaphore",    "over_tls",
-                                                        "over_sentinel", "over_cluster",    "no_lock"};
+inline constexpr auto locks = std::to_array<std::string_view>({
+#ifdef CHAOS_WITH_MUTEX
+    "mutex",
+#endif
+#ifdef CHAOS_WITH_ASIO
+    "asio_lock",
+#endif
+    "redis_lock", "multi_lock", "process_lock", "redlock", "watched_lock", "read_write_lock", "semaphore", "over_tls",
+    "over_sentinel", "over_cluster", "no_lock"});
 inline constexpr int permits = 2; ///< of the semaphore
 inline constexpr std::chrono::seconds longest_ttl{5};
 
