@@ -73,7 +73,13 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
 template <class Lock>
 void release(Lock& lock, const options& chosen) {
     std::error_code ec;
-    switch (lock.release(ec)) {
+    const auto give_up_at = std::min(lock.valid_until(), distlock::lease_clock::now() + 5s);
+    auto outcome = lock.release(ec);
+    while (ec && distlock::lease_clock::now() < give_up_at) { // once this process has ended, nobody tries again
+        distlock::lease_clock::sleep_until(distlock::lease_clock::now() + 100ms);
+        outcome = lock.release(ec);
+    }
+    switch (outcome) {
     case distlock::release_outcome::released:
         return;
     case distlock::release_outcome::expired:

@@ -39,7 +39,8 @@ has started get TERM before the lease is over (when a quarter of the ttl is left
 after half of that time. The same happens when with_lock is killed, when it stays suspended (Ctrl-Z)
 for so long, and within a third of the ttl when somebody deletes the lock.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
-ended the command, that is ended too.
+ended the command, that is ended too. with_lock runs as two processes: if both get KILL, nobody is
+left to end what the command has started.
 
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free
@@ -93,7 +94,8 @@ command_line parse(int argc, char** argv) {
         app, "--min-hold", chosen.min_hold, 0ms, 24h,
         "How long the lock stays taken at least, up to the ttl: so that a\nshort cron job does not run "
         "again on a machine whose clock is late");
-    app.add_flag("--fair")->description("Does nothing: commands are always served in the order in\nwhich they came");
+    app.add_flag("--fair")->description(
+        "Does nothing: commands that wait are served in order anyway.\nNow and then a newcomer may get in before them");
     auto* const shared = app.add_flag("-s,--shared", chosen.shared,
                                       "Run beside other commands with --shared, but never beside one\nwithout it");
     app.add_option("--permits", chosen.permits, "Run while fewer than N commands hold the lock")

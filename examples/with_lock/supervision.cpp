@@ -52,8 +52,8 @@ int supervision::run() {
     command_ = start(chosen_.command, {.key = chosen_.key, .fence = lease_.fence}, blocked_);
     while (!has_ended()) {
         if (const auto* const reason = reason_to_end()) {
+            end_all(); // first, because writing to stderr blocks if nobody reads it
             complain(chosen_, std::string{reason} + ", so the command is ended");
-            end_all();
             return exit_code::lock_lost;
         }
         wait_for_news();

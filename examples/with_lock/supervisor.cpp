@@ -25,6 +25,7 @@ int supervise(const options& chosen, int socket, const sigset_t& blocked) {
     try {
         return supervision{chosen, socket, blocked}.run();
     } catch (const std::exception& trouble) {
+        signal_descendants({SIGKILL});
         std::cerr << std::string{"with_lock: "} + trouble.what() + '\n';
         return raise(SIGKILL); // the parent knows what to do then
     }
@@ -78,11 +79,12 @@ int supervisor::wait() {
     if (WIFEXITED(status)) {
         return WEXITSTATUS(status);
     }
-    std::cerr << "with_lock: the process that watches over the command was killed, so the command is killed too\n";
     while (waitpid(-1, nullptr, WNOHANG) >= 0) {
         signal_descendants({SIGKILL});
         usleep(10'000);
     }
+    // Only now, because writing to stderr blocks if nobody reads it.
+    std::cerr << "with_lock: the process that watches over the command was killed, so the command is killed too\n";
     return exit_code::trouble;
 }
 

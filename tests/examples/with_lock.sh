@@ -249,6 +249,31 @@ deleted | taken | outage)
         ;;
     esac
     ;;
+full_stderr)
+    # The command is ended even if nobody reads our messages.
+    start_server
+    rm "$folder/err"
+    mkfifo "$folder/err"
+    exec 8<>"$folder/err"
+    dd if=/dev/zero of="$folder/err" bs=4096 oflag=nonblock 2>"$folder/dd" || true # until the pipe is full
+    for victim in lock supervisor; do
+        start_stubborn 4
+        [[ $victim == lock ]] || kill -KILL "$(<"$folder/supervisor")"
+        cli del job >"$folder/del"
+        eventually gone "$(<"$folder/child")"
+        kill -KILL "$pid" "$(<"$folder/supervisor")" 2>"$folder/kill" || true
+    done
+    ;;
+blip)
+    # The server refuses the first few attempts to release the lock.
+    start_server
+    start --ttl 1h job -- redis-cli -s "$folder/socket" config set min-replicas-to-write 1
+    refused_often() { [[ $(cli info errorstats) =~ NOREPLICAS:count=([0-9]+) ]] && ((BASH_REMATCH[1] > 5)); }
+    eventually refused_often
+    cli config set min-replicas-to-write 0 >"$folder/set"
+    ends 'a command whose release was late' 0
+    lock_is_free || fail 'the lock is still taken'
+    ;;
 unnoticed)
     # The command has ended before anybody noticed.
     start_server
