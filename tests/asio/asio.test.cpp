@@ -554,6 +554,20 @@ TEST_F(asio_test, RunsWorkWhileItHoldsTheLock) {
     expect_no_keys();
 }
 
+TEST_F(asio_test, WorkThatStoodStillUntilItsLeaseWasOverIsNoSuccess) {
+    asio_lock lock{redis, "k", {.ttl = 300ms, .watchdog = redis.watchdog()}};
+    const auto work = [&]() -> task {
+        co_await pause();
+        lease_clock::sleep_until(lock.valid_until());
+    };
+    bool was_held = true;
+    asio::co_spawn(io, while_held(lock, work()),
+                   [&](const std::exception_ptr& /*error*/, bool held) { was_held = held; });
+    io.run();
+    EXPECT_FALSE(was_held);
+    EXPECT_EQ(lock.lost(), loss_reason::expired);
+}
+
 TEST_F(asio_test, TellsOfALostLease) {
     run([&]() -> task {
         lock_options how{.ttl = 300ms, .watchdog = redis.watchdog()};

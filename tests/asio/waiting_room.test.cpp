@@ -86,5 +86,16 @@ TEST_F(WaitingRoom, after_one_whose_time_was_over_it_is_the_turn_of_who_has_most
     EXPECT_EQ(asked, "acbde");
 }
 
+TEST_F(WaitingRoom, those_that_have_enough_time_keep_their_order) {
+    enter("a", 100ms, [&] {
+        enter("b", 20s);
+        enter("c", 21s);
+        enter("d", std::nullopt);
+        loop.time += 100ms;
+    });
+    loop.run();
+    EXPECT_EQ(asked, "abcd");
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -90,10 +90,11 @@ private:
             lines_.erase(at);
             return;
         }
-        // First come, first served. But after a waiter that has failed or run out of time, the one with the latest deadline is next. Otherwise, with
-        // many short waits, each would be called too late.
+        // First come, first served. But after a waiter that has failed or run out of time, the next is the first one with a second left, or else the
+        // one with most time. Otherwise, with many short waits, each would be called too late.
         const bool was_late = met.ec || (who.deadline && on_.now() >= *who.deadline);
-        const auto limit = [](const auto& each) { return each->deadline.value_or(time_point::max()); };
+        const auto enough = on_.now() + std::chrono::seconds{1};
+        const auto limit = [enough](const auto& each) { return std::min(each->deadline.value_or(enough), enough); };
         const auto next = take(others, was_late ? std::ranges::max_element(others, {}, limit) : others.begin());
         on_.start([this, next] { ask(*next); }, true);
     }

@@ -53,7 +53,8 @@ detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<v
                 [&](auto then) { return net::co_spawn(here, std::move(work), std::move(then)); },
                 [&](auto then) { return lock.async_lost(std::move(then)); })
                 .async_wait(detail::when_done_or_lost{}, net::use_awaitable);
-        is_lost = !ec && why != loss_reason::none;
+        // After a pause of the process, the work may end before anybody has noticed the loss.
+        is_lost = (!ec && why != loss_reason::none) || lock.lost() != loss_reason::none;
         error = thrown;
     } catch (...) {
         error = std::current_exception();
