@@ -137,7 +137,8 @@ if op == 'release' then
       if keep == 0 then return admit() end
       hold(single and 'released' or 'released.' .. token, single and 1 or 2, keep)
       local who = waiter(0)
-      if who then ring(who, math.min(keep + 1, 1000)) end
+      -- A waiter does not listen during such a pause, and another holder may leave earlier.
+      if who then ring(who, single and math.min(keep + 1, 1000) or 0) end
     end)
   end
   return answer
@@ -197,8 +198,9 @@ for i = 1, #KEYS, step do
   look_at(i)
   -- Clients that poll with SET NX need a chance too. So once a second, the first in the line does not get the lock when it is called, but
   -- leaves it free for 25 ms. Then 'free' is that time with a minus. The next second only begins with the next call, so nobody gives way twice.
+  -- A call lasts for a second at most. Anything longer is a lease, whose question a proxy has sent twice.
   local yields = false
-  if ours and holders == alone and waited >= 0 and #KEYS == step then
+  if ours and holders == alone and waited >= 0 and #KEYS == step and call('pttl', lock) <= 1000 then
     local last = tonumber(call('hget', asked, 'free') or -1)
     yields = last >= 0 and now - last > 1000
     if yields or last < 0 then
@@ -237,10 +239,11 @@ for i = 1, #KEYS, step do
         leave(token)
         if not is_gap then admit() end -- those behind us may enter where we could not
       else
-        -- The first and the last also ask when the current lease ends. Beside clients that wake nobody they poll: at uneven intervals,
+        -- The first and the last also ask when the next lease ends. Beside clients that wake nobody they poll: at uneven intervals,
         -- which grow slowly while the same client keeps the lock.
         if last or waiter(0) == token then
           local left = call('pttl', lock)
+          if holders < alone then left = (call('zrange', lock, 0, 0, 'withscores')[2] or 0) - now end
           local at = overtaken_at(left)
           if at > 0 then pause = math.min(pause, 10 + now % 11 + math.floor(math.abs(now - at) / 4000)) end
           if left >= 0 then pause = math.min(pause, left + 1) end
@@ -274,6 +277,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "19f937e6f753f9a182ea972b0114a0f443fabf98"};
+inline constexpr script line_script{line_text.text(), "6bab65b1c1ec7f525b01939758ff1622275ad934"};
 
 } // namespace distlock::protocol

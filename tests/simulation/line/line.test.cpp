@@ -190,6 +190,30 @@ TEST_F(LineInAGap, the_first_in_line_gives_way_only_once) {
     EXPECT_EQ(ask(me), 0);
 }
 
+TEST_F(Line, an_owner_does_not_give_way_if_its_question_arrives_again) {
+    for (int i = 0; i < 4; ++i) {
+        EXPECT_EQ(ask(me), 0);
+        redis_.advance(1'200'000);
+    }
+}
+
+TEST_F(Line, the_first_waiter_keeps_listening_while_min_hold_keeps_one_of_several_permits) {
+    const auto ask_for_permit = [&](std::string_view token) {
+        return simulated_
+            .run({"EVAL", protocol::line_script.text, "3", "k", "k:distlock.waiting{k}", "k:distlock.asked{k}", "ask",
+                  token, "60000", "2", "0", "50"})
+            .elements()
+            .at(1)
+            .as_integer();
+    };
+    ask_for_permit(other);
+    ask_for_permit(std::string(32, 'c'));
+    ask_for_permit(me);
+    run_line("release", other, "150");
+    EXPECT_EQ(simulated_.run({"BLPOP", "k:distlock.waiting{k}." + me, "1"}).elements().at(1).text(), "0");
+    EXPECT_EQ(ask_for_permit(me), 151);
+}
+
 // Some hosted servers do. (The simulated one does not, so the refusals are written into the script.)
 TEST_F(Line, clients_ask_often_if_the_server_refuses_undeclared_keys) {
     auto script = changed(std::string{protocol::line_script.text}, "pcall_('rpush', bell, pause)", "");

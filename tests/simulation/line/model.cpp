@@ -69,7 +69,7 @@ void line_model::admit(const std::string& asking) {
 std::optional<std::int64_t> line_model::ask(const question& q) {
     const bool is_alone = alone_ && find(q.token) == 1;
     bool yields = false;
-    if (is_alone && q.waits() && !q.several && (free_.value_or(-1) < 0 || now_ - *free_ > 1000)) {
+    if (is_alone && q.waits() && !q.several && left() <= 1000 && (free_.value_or(-1) < 0 || now_ - *free_ > 1000)) {
         yields = free_.value_or(-1) >= 0;
         free_ = yields ? -now_ : now_;
         free_ends_ = now_ + 2500;
@@ -119,7 +119,12 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
         return pause;
     }
     bells_.erase(q.token);
-    return is_last || line_.front().token == q.token ? std::min(pause, left() + 1) : pause;
+    if (is_last || line_.front().token == q.token) {
+        for (const auto& [token, ends] : holders_) {
+            pause = std::min(pause, ends - now_ + 1);
+        }
+    }
+    return pause;
 }
 
 int line_model::release(const std::string& token, std::int64_t min_hold) {
@@ -139,7 +144,7 @@ int line_model::release(const std::string& token, std::int64_t min_hold) {
     } else {
         take(alone_ ? "released" : "released." + token, alone_ ? 1 : 2, keep);
         if (!line_.empty()) {
-            ring(line_.front().token, std::min<std::int64_t>(keep + 1, 1000));
+            ring(line_.front().token, alone_ ? std::min<std::int64_t>(keep + 1, 1000) : 0);
         }
     }
     return found;
