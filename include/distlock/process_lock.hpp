@@ -233,7 +233,7 @@ private:
                 std::min(begun + (ended - begun) / 4, ended - (has_waited ? duration{worth_waiting} : worth_nothing));
             for (auto now = ended; !stop.stop_requested(); now = Clock::now()) {
                 const auto unanswered = lock_.unanswered_since();
-                if (failing_since_.load() <= long_ago) {
+                if (failing_since_.load() <= long_ago && failed_at_.load() > long_ago) {
                     return true;
                 }
                 if (unanswered > long_ago) {
@@ -274,6 +274,7 @@ private:
         if (!ec) {
             failing_since_ = time_point::max();
         } else if (ec != errc::cancelled) {
+            failed_at_ = Clock::now();
             failing_since_ = std::min(asked, failing_since_.load());
         }
         if (!acquired) {
@@ -327,8 +328,9 @@ private:
     pass_options options_;
     detail::turn<Clock> turn_;
     std::atomic<std::uint64_t> outages_{0}; // how often lock() has given up; changed by the thread whose turn it is
-    // All attempts to acquire the lock since then have failed.
+    // All attempts to acquire the lock have failed between these two times.
     std::atomic<time_point> failing_since_{time_point::max()};
+    std::atomic<time_point> failed_at_{time_point{}};
     // Only the thread whose turn it is uses the lock and these members.
     std::uint32_t passes_ = 0; // how often this lease was passed on
     duration need_{0};         // with less than this left, the lease is not passed on

@@ -124,6 +124,14 @@ TEST_F(Election, takes_one_round_without_rivals) {
     EXPECT_EQ(masters.log, lines{first_question});
 }
 
+TEST_F(Election, a_short_wait_gives_the_masters_twice_as_long_as_their_last_grant_took) {
+    masters.plan = {granted.after(150ms), done, granted};
+    lock.lock();
+    lock.unlock();
+    EXPECT_TRUE(lock.try_lock_for(20ms));
+    EXPECT_EQ(masters.time_given, 300ms);
+}
+
 TEST_F(Election, asks_for_short_votes_and_confirms_them_after_it_has_found_the_lock_busy) {
     masters.plan = {busy, granted, done};
     EXPECT_FALSE(lock.try_lock());

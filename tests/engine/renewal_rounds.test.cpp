@@ -344,7 +344,7 @@ TEST_F(RenewalRounds, look_for_a_new_master_twice_a_second_while_there_are_lease
     auto& a = add("a");
     run_until(1200ms);
     remove(a);
-    run_until(5s);
+    run_until(1min);
     EXPECT_EQ(server.looks, (times{0, 500, 1000}));
     EXPECT_EQ(server.renewals, strings{});
     EXPECT_EQ(lockstep_clock::last_timer, time_point::max());
@@ -376,17 +376,18 @@ TEST_F(RenewalRounds, renew_all_leases_at_once_on_a_new_master) {
 
 // ---- releases that may not have reached the server
 
-TEST_F(RenewalRounds, settle_releases_once_half_a_second_after_the_first_removal) {
-    auto& a = add("a");
-    auto& b = add("b");
-    run_until(1s);
+// A release may fail long after it has begun, so one look is not enough.
+TEST_F(RenewalRounds, settle_releases_twice_a_second_until_their_leases_end) {
+    auto& a = add("a", {.ttl = 1800ms});
+    auto& b = add("b", {.ttl = 1s});
+    run_until(100ms);
     remove(a);
-    run_until(1200ms);
+    run_until(200ms);
     remove(b);
     run_until(5s);
     forget(a); // it is not registered, so nothing was released
     run_until(1min);
-    EXPECT_EQ(server.settlings, times{1500});
+    EXPECT_EQ(server.settlings, (times{600, 1100, 1600, 2100}));
 }
 
 TEST_F(RenewalRounds, try_to_settle_a_release_ten_times_a_second_until_its_lease_ends) {
@@ -399,17 +400,17 @@ TEST_F(RenewalRounds, try_to_settle_a_release_ten_times_a_second_until_its_lease
 }
 
 TEST_F(RenewalRounds, settle_for_a_tenth_of_the_released_ttl_and_250_ms_at_most) {
-    remove(add("a", {.ttl = 900ms}));
+    remove(add("a", {.ttl = 450ms}));
     run_until(1s);
     remove(add("b"));
-    run_until(2s);
-    EXPECT_EQ(server.settling_limits, (times{90, 250}));
+    run_until(1900ms);
+    EXPECT_EQ(server.settling_limits, (times{45, 250}));
 }
 
 TEST_F(RenewalRounds, settle_only_until_the_next_renewal_is_due) {
     add("a", {.ttl = 1800ms});
     remove(add("b"));
-    run_until(1s);
+    run_until(900ms);
     EXPECT_EQ(server.settling_limits, times{100});
 }
 

@@ -88,6 +88,7 @@ void read_all(std::string_view line) {
         expect(to->slot < detail::slots_of_a_cluster && !to->to.host.empty(), "a redirection leads to a node");
     }
     detail::client_identity::in(line);
+    expect(!detail::is_blocked(line) || line.find(" flags=") != line.npos, "only flags say who is blocked");
     if (const auto owner = detail::owner_of(line); !owner.empty()) {
         expect(std::string{detail::secret_of(line)}.append("|").append(owner) == line,
                "a token is its secret and its label");

@@ -411,7 +411,7 @@ TEST_F(FairLock, a_server_that_forgot_the_script_is_given_it_again) {
 
 TEST_F(FairLock, survives_the_loss_of_what_is_beside_the_lock) {
     for (const auto* const lost : {"f:distlock.waiting{f}", "f:distlock.asked{f}", "f"}) {
-        participant first{url, {.ttl = 600ms}};
+        participant first{url, {.ttl = 1min}}; // must not expire before the waiter is in line
         first.lock.lock();
         std::atomic<bool> got{false};
         std::jthread waiter{[&] {
@@ -430,7 +430,7 @@ TEST_F(FairLock, survives_the_loss_of_what_is_beside_the_lock) {
 }
 
 TEST_F(FairLock, survives_a_server_that_forgets_everything_while_they_wait) {
-    participant first{url, {.ttl = 600ms}};
+    participant first{url, {.ttl = 1min}};
     first.lock.lock();
     std::jthread waiter{[&] {
         participant me{url, {.ttl = 600ms}};

@@ -216,5 +216,31 @@ TEST_F(ProcessLockServer, a_short_wait_behind_a_thread_in_an_outage_is_not_busy)
     asks.join();
 }
 
+TEST_F(ProcessLockServer, an_earlier_failure_does_not_turn_busy_into_an_outage) {
+    member here{server(), "k"};
+    auto other = server().connect_admin();
+    other.command({"RPUSH", "k", "no lock"});
+    EXPECT_THROW(here.shared.lock(), std::system_error);
+    other.command({"SET", "k", "theirs"});
+    std::jthread waits{[&] { const std::lock_guard guard{here.shared}; }};
+    EXPECT_TRUE(eventually([&] { return other.pttl("k:distlock.waiting{k}") > 0; }));
+    std::error_code ec;
+    EXPECT_FALSE(here.shared.try_lock_for(500ms, ec));
+    EXPECT_FALSE(ec) << ec.message();
+    other.command({"DEL", "k"});
+}
+
+TEST_F(ProcessLockServer, a_wait_behind_a_thread_that_is_refused_for_now_is_not_busy) {
+    member here{server(), "k", {.give_up_after = patience}};
+    auto other = server().connect_admin();
+    other.command({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    std::jthread asks{[&] { const std::lock_guard guard{here.shared}; }};
+    EXPECT_TRUE(eventually([&] { return here.lock.unanswered_since() < lease_clock::now() - 100ms; }));
+    std::error_code ec;
+    EXPECT_FALSE(here.shared.try_lock_for(50ms, ec));
+    EXPECT_EQ(ec, errc::unreachable);
+    other.command({"CONFIG", "SET", "min-replicas-to-write", "0"});
+}
+
 } // namespace
 } // namespace distlock::test

@@ -61,6 +61,20 @@ TEST_F(SharedConnection, locks_that_end_together_wait_together_for_a_server_that
     }
 }
 
+TEST_F(SharedConnection, a_wait_that_ends_while_writes_are_paused_does_not_crash_the_server) {
+    redis_server pausing;
+    auto control = pausing.connect_admin();
+    hiredis_connection redis{pausing.url_unix()};
+    const std::array<std::string_view, 3> pop{"BLPOP", "k", "0"};
+    std::error_code ec;
+    // This opens both connections, which the pause would hold up.
+    ASSERT_TRUE(eventually([&] { return redis.await(pop, lease_clock::now() + 50ms, ec).is_nil() && !ec; }));
+    control.command({"CLIENT", "PAUSE", "60000", "WRITE"});
+    redis.await(pop, lease_clock::now() + 50ms, ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(control.command({"CLIENT", "UNPAUSE"}).text(), "OK");
+}
+
 // The program may have ended by then, or may need no lock for a long time.
 TEST_F(SharedConnection, what_a_server_that_hung_grants_too_late_it_also_takes_back) {
     for (const bool is_over_tcp : {true, false}) {

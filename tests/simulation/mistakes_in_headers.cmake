@@ -146,8 +146,8 @@ mistake(unanswered_release_is_done redis_lock_over_a_cluster transport/cluster_n
         "        if (PLANTED(unanswered_release_is_done)) { releases_.clear(); return; }\n@TEXT@")
 mistake(demoted_master_is_kept redis_lock_over_sentinels engine/exchange.hpp "if (!ec && has_remedy(answer, protocol::remedy::reconnect)) {"
         "if (!ec && !PLANTED(demoted_master_is_kept) && has_remedy(answer, protocol::remedy::reconnect)) {")
-mistake(demoted_master_is_kept "" transport/conversation.hpp "now < check_at_ || until <= now) {"
-        "now < check_at_ || until <= now || PLANTED(demoted_master_is_kept)) {")
+mistake(demoted_master_is_kept "" transport/master_check.hpp "!doubts) || until <= now) {"
+        "!doubts) || until <= now || PLANTED(demoted_master_is_kept)) {")
 
 # Replicas.
 mistake(wait_ignored replicated_lock engine/acquirer.hpp "found < options_.replicas)"

@@ -440,12 +440,14 @@ TEST_F(Borrower, keeps_the_connection_of_a_blocking_command_unless_the_reply_is_
 
 TEST_F(Borrower, closes_a_connection_that_it_cannot_unblock) {
     const auto stranger = test::resp::encode(reply::string("id=1 addr=elsewhere:1 laddr=b:1"));
+    const auto idle = test::resp::encode(reply::string("id=1 addr=a:1 laddr=b:1 flags=N db=0"));
     for (const auto& [command, answer, unblocks, delay] : {
-             std::tuple{"LIST", stranger.c_str(), 0, 0ms},
+             std::tuple{"LIST", idle.c_str(), 0, 100ms}, // the command may still be on its way
+             {"LIST", stranger.c_str(), 0, 0ms},
              {"LIST", "-NOPERM no\r\n", 0, 0ms},
              {"INFO", "-NOPERM no\r\n", 0, 0ms},
              {"UNBLOCK", "-NOPERM no\r\n", 1, 0ms},
-             {"UNBLOCK", ":0\r\n", 10, 100ms}, // the command may still be on its way
+             {"UNBLOCK", ":0\r\n", 10, 100ms},
          }) {
         SCOPED_TRACE(std::string{command} + " " + answer);
         answer_only_logins();
@@ -457,6 +459,14 @@ TEST_F(Borrower, closes_a_connection_that_it_cannot_unblock) {
         EXPECT_EQ(there.client_commands["UNBLOCK"], unblocks);
         EXPECT_EQ(there.closes, 1);
     }
+}
+
+TEST_F(Borrower, does_not_unblock_while_the_server_pauses_writes) {
+    answer_only_logins();
+    there.pauses_writes = true;
+    lock.await(wait_for_call, in(1s), ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(there.client_commands["UNBLOCK"], 0);
 }
 
 TEST_F(Borrower, an_attempt_to_unblock_is_not_made_up_for_later) {

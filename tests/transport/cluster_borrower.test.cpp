@@ -2,6 +2,7 @@
 #include <distlock/cluster.hpp>
 #include <distlock/transport/cluster_borrower.hpp>
 
+#include "support/in_a_fork.hpp"
 #include "transport/fake_server.hpp"
 
 #include <gtest/gtest.h>
@@ -41,7 +42,7 @@ protected:
     }
     std::unique_ptr<cluster_nodes<test::one_thread_clock>> make_nodes() {
         std::vector<node_address> seeds;
-        for (std::uint16_t port = 0; port < servers.size(); ++port) {
+        for (std::uint16_t port = 0; port < seed_count; ++port) {
             seeds.push_back({"n", port});
         }
         return std::make_unique<cluster_nodes<test::one_thread_clock>>(seeds, [this](const node_address& where) {
@@ -59,6 +60,7 @@ protected:
     }
 
     int master = 0;
+    std::size_t seed_count = 6;
     std::array<test::fake_server, 6> servers;
     transport lock{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
     std::error_code ec;
@@ -85,6 +87,25 @@ TEST_F(ClusterBorrower, a_master_that_has_failed_is_asked_last_for_the_slot_map)
     hang(1);
     master = 5;
     EXPECT_EQ(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 0s);
+}
+
+TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [old_map = servers[0].answer({"CLUSTER"})](const test::resp::argv& words) {
+        return words[0] == "CLUSTER" ? old_map : "-CLUSTERDOWN The cluster is down\r\n";
+    };
+    master = 5;
+    EXPECT_FALSE(is_served());
+    EXPECT_TRUE(is_served());
+}
+
+TEST_F(ClusterBorrower, a_forked_child_knows_the_nodes_that_its_parent_has_found) {
+    master = 5;
+    seed_count = 1;
+    transport shared{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+    ASSERT_TRUE(shared.execute(del, no_deadline, ec).is_integer(1));
+    servers[0].is_down = true;
+    EXPECT_EQ(test::in_a_fork([&] { return shared.execute(del, no_deadline, ec).is_integer(1) ? 0 : 1; }), 0);
 }
 
 TEST_F(ClusterBorrower, the_next_search_begins_with_the_nodes_that_were_left_out) {
@@ -125,6 +146,20 @@ TEST_F(ClusterBorrower, a_release_waits_for_its_master_even_if_another_one_is_do
     ASSERT_EQ(ec, errc::unreachable);
     lock.entrust(del, no_deadline, ec);
     EXPECT_EQ(lock.receive(no_deadline, ec), reply::integer(1));
+}
+
+TEST_F(ClusterBorrower, many_releases_for_a_dead_master_cost_no_more_connects_than_one) {
+    master = 5;
+    servers[5].connecting = stream::progress::failed;
+    for (int i = 0; i < 100; ++i) {
+        lock.entrust(del, no_deadline, ec);
+    }
+    servers[5].connects = 0;
+    for (int i = 0; i < 10; ++i) {
+        test::waiting_clock::time += 200ms;
+        EXPECT_FALSE(lock.settle_releases(no_deadline));
+    }
+    EXPECT_LE(servers[5].connects, 10);
 }
 
 TEST_F(ClusterBorrower, the_first_command_after_a_failover_delivers_a_kept_release) {

@@ -76,6 +76,18 @@ protected:
     std::unique_ptr<talk> with = std::make_unique<talk>(session{{}, {}, std::make_shared<fake_source>(there)});
 };
 
+// Its address may lead to the next master by now.
+TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_in_a_loop) {
+    open();
+    there.answer = [&](const argv&) { return there.streams < 3 ? "-READONLY no\r\n" : ":1\r\n"; };
+    ask_to_release();
+    for (const int streams : {2, 3}) {
+        waiting_clock::time += 1s;
+        EXPECT_EQ(with->finish(in(1s)), streams == 3);
+        EXPECT_EQ(there.streams, streams);
+    }
+}
+
 TEST_F(Conversation, connects_for_the_first_command_and_stays_connected) {
     EXPECT_FALSE(with->is_open());
     for (int i = 0; i < 2; ++i) {
@@ -737,6 +749,28 @@ TEST_F(ConversationWithSentinels, after_a_pause_no_thread_sends_to_the_old_maste
     ask({"PING"});
     ASSERT_TRUE(second && wait(second));
     EXPECT_EQ(second->stream, 2U);
+}
+
+TEST_F(ConversationWithSentinels, an_old_reply_that_is_read_late_does_not_hide_a_pause) {
+    const auto old = ask({"PING"});
+    waiting_clock::time += 2s;
+    ASSERT_TRUE(wait(old));
+    ++master->port;
+    talk::handle second;
+    while_searching = [&] { second = ask({"SET", "k"}); };
+    ask({"PING"});
+    ASSERT_TRUE(second && wait(second));
+    EXPECT_EQ(second->stream, 2U);
+}
+
+TEST_F(ConversationWithSentinels, a_login_that_is_finished_after_a_pause_is_not_trusted) {
+    with->drop(talk::any_stream);
+    ASSERT_EQ(with->ready(in(1s)), readiness::later);
+    waiting_clock::time += 2s;
+    ++master->port;
+    const auto asked = ask({"SET", "k"});
+    ASSERT_TRUE(wait(asked));
+    EXPECT_EQ(asked->stream, 3U);
 }
 
 // A caller that can be stopped waits in short steps, so it always seems to have little time.

@@ -79,6 +79,7 @@ struct fake_server {
     std::function<std::string(const resp::argv&)> answer = [](const resp::argv&) { return "+OK\r\n"; };
     std::string rights = ":1\r\n"; // the answer to the question whether we may run scripts
     bool is_down = false;
+    bool pauses_writes = false;
     bool is_silent = false;          // its answers are held back
     bool is_closing = false;         // ends the streams behind its answers
     int error = 0;                   // what the next receive() fails with
@@ -111,6 +112,8 @@ struct fake_server {
         }
         if (words[0] == "EVAL" && words[1].starts_with("#!lua")) {
             answers[stream] += rights;
+        } else if (words == resp::argv{"EVAL", "return 1", "0"}) {
+            answers[stream] += pauses_writes ? "" : ":1\r\n";
         } else if (words[0] != "CLIENT") {
             heard.push_back(words);
             answers[stream] += answer(words);
@@ -118,7 +121,7 @@ struct fake_server {
             answers[stream] += client_answers[words[1]];
         } else if (words[1] == "INFO" || words[1] == "LIST") {
             const auto who = words[1] == "INFO" ? std::to_string(stream) : words[3];
-            answers[stream] += resp::encode(reply::string("id=" + who + " addr=a:" + who + " laddr=b:1"));
+            answers[stream] += resp::encode(reply::string("id=" + who + " addr=a:" + who + " laddr=b:1 flags=b db=0"));
         } else {
             if (words[1] == "UNBLOCK") {
                 answers[std::stoi(words[2])] += "*-1\r\n";

@@ -3,6 +3,8 @@
 
 #include "transport/fake_server.hpp"
 
+#include <distlock/redis_lock.hpp>
+
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -148,6 +150,22 @@ TEST_P(DistantSentinels, a_caller_that_may_be_stopped_connects) {
     EXPECT_LE(time_to_reach(old_master), 8 * GetParam());
 }
 
+TEST_P(DistantSentinels, a_slow_tls_handshake_is_not_begun_again) {
+    auto how = options();
+    how.sentinels.tls = how.sentinels.streams;
+    connection_type secure{{"rediss://s:1"}, "mymaster", how};
+    at[1].connecting = stream::progress::pending;
+    secure.ready(waiting_clock::now() + 10ms);
+    at[1].round_trip = 1h; // for later streams
+    for (const auto end = waiting_clock::now() + 2s; waiting_clock::now() < end;) {
+        secure.ready(end);
+    }
+    at[1].connecting = stream::progress::connected;
+    waiting_clock::time += 100ms;
+    std::error_code ec;
+    EXPECT_TRUE(secure.execute(std::array<std::string_view, 1>{"PING"}, waiting_clock::now() + 5s, ec).text() == "4");
+}
+
 TEST_P(DistantSentinels, a_silent_one_does_not_hold_up_the_others) {
     sentinels[0].is_silent = true;
     EXPECT_LE(time_to_reach(old_master), 50 + 5 * GetParam());
@@ -199,6 +217,17 @@ TEST_P(DistantSentinels, a_planned_failover_is_noticed_after_all_were_silent) {
     EXPECT_LE(time_to_reach(new_master), 600 + 5 * GetParam());
 }
 
+TEST_P(DistantSentinels, a_command_without_time_does_not_end_the_doubt_after_a_pause) {
+    for (auto& each : sentinels) {
+        each.round_trip = 10ms;
+    }
+    connect();
+    name(new_master, sentinels);
+    waiting_clock::time += 2s;
+    who_answers(4ms);
+    EXPECT_EQ(who_answers(), new_master);
+}
+
 TEST_P(DistantSentinels, an_old_answer_does_not_put_off_the_next_check) {
     connect();
     silence(true);
@@ -227,6 +256,45 @@ TEST_P(DistantSentinels, the_first_command_after_a_pause_waits_for_near_ones_tha
         waiting_clock::time += 2s;
         EXPECT_EQ(who_answers(), new_master) << commands;
     }
+}
+
+TEST_P(DistantSentinels, the_next_master_hears_of_a_release_that_the_old_one_has_confirmed) {
+    connect();
+    at[old_master].answer = [](const resp::argv& words) {
+        return words[0] == "SET" ? "+OK\r\n" : words[0] == "PING" ? "+4\r\n" : ":1\r\n";
+    };
+    redis_lock<connection_type, retry::backoff, one_thread_clock> held{redis, "k"};
+    held.lock();
+    EXPECT_EQ(held.release(), release_outcome::released);
+    const auto release = at[old_master].heard.back();
+    name(new_master, sentinels);
+    time_to_reach(new_master);
+    EXPECT_TRUE(at[new_master].has_heard(release));
+}
+
+TEST_P(DistantSentinels, a_watchdog_brings_releases_to_the_next_master_without_another_command) {
+    connect();
+    std::error_code ec;
+    lock.entrust(std::array<std::string_view, 1>{"RELEASE"}, waiting_clock::now() + 1s, ec);
+    for (int look = 0; look < 6; ++look) {
+        waiting_clock::time += 500ms;
+        name(look < 2 ? old_master : new_master, sentinels);
+        lock.settle_releases(waiting_clock::now() + 250ms);
+    }
+    EXPECT_TRUE(at[new_master].has_heard({"RELEASE"}));
+}
+
+TEST_P(DistantSentinels, a_grant_shows_later_short_waits_how_far_away_the_master_is) {
+    at[old_master].round_trip = 150ms;
+    time_to_reach(old_master);
+    at[old_master].answer = [](const resp::argv& words) { return words[0] == "SET" ? "+OK\r\n" : ":1\r\n"; };
+    redis_lock<connection_type, retry::backoff, one_thread_clock> first{redis, "a"};
+    first.lock();
+    std::error_code ec;
+    redis_lock<connection_type, retry::backoff, one_thread_clock> in_line{redis, "b"};
+    EXPECT_TRUE(in_line.try_lock_for(20ms, ec)) << in_line.last_error();
+    redis_lock<connection_type, retry::spin, one_thread_clock> polls{redis, "c"};
+    EXPECT_TRUE(polls.try_lock_for(20ms, ec)) << polls.last_error();
 }
 
 } // namespace

@@ -12,8 +12,8 @@ namespace {
 
 using words = std::vector<std::string_view>;
 
-words keys(const words& argv) {
-    const auto found = keys_of(argv);
+words keys(const words& command) {
+    const auto found = keys_of(command);
     return {found.begin(), found.end()};
 }
 

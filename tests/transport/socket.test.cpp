@@ -51,6 +51,16 @@ protected:
     std::array<char, 64> buffer{};
 };
 
+TEST_F(Socket, leaves_room_for_a_kernel_timer_that_is_an_eighth_late) {
+    auto it = distlock::detail::socket::owned(::dup(fd));
+    say("x");
+    EXPECT_EQ(it.receive(buffer, after(80s), error), 1U);
+    timeval limit{};
+    socklen_t size = sizeof limit;
+    ASSERT_EQ(::getsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, &size), 0);
+    EXPECT_LE(limit.tv_sec, 70);
+}
+
 TEST_F(Socket, sends_and_receives) {
     auto it = distlock::detail::socket::borrowed(fd);
     EXPECT_TRUE(it.is_open());

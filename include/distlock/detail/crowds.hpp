@@ -22,7 +22,7 @@ class crowds {
 public:
     using time_point = lease_clock::time_point;
 
-    /// How long the server's latest answer to one of them took. A thread that has waited behind others has no answer of its own to judge by.
+    /// How long the server's latest answer to one of them took. A thread that has not asked yet has no answer of its own to judge by.
     std::atomic<lease_clock::duration> latest_answer{lease_clock::duration::zero()};
 
     /// Whether the last thread that asked for this key had to wait. Only a hint: keys that share a slot push each other out.

@@ -34,6 +34,9 @@ public:
         auto* found = current_.load();
         if (!found->is_ours()) {
             auto fresh = std::make_unique<entry>(make_());
+            if constexpr (requires { fresh->object->inherit(*found->object); }) {
+                fresh->object->inherit(*found->object);
+            }
             if (auto* const parents = found; current_.compare_exchange_strong(found, fresh.get())) {
                 found = fresh.release();
                 if constexpr (requires { parents->object->leave_to_parent(); }) {

@@ -44,6 +44,9 @@ public:
 private:
     outcome attempt(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) override {
         is_deciding_ = false;
+        if (pace.attempts() == 0) {
+            pace.expect(latest_grant_);
+        }
         auto met = base::attempt(pace, stop, ec);
         // Clients that ask for a free lock at the same time may each get a part of the votes. Then all of them ask again, as waiters, so that one of
         // them gets it.

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/detail/number.hpp"
+#include "distlock/protocol/command.hpp"
 #include "distlock/protocol/exclusive.hpp"
+#include "distlock/protocol/line_script.hpp"
 #include "distlock/protocol/redlock.hpp"
 
-#include <algorithm>
-#include <array>
+#include <cstddef>
 #include <span>
 #include <string_view>
 
@@ -13,13 +15,16 @@ namespace distlock::protocol {
 
 /// True if the command acquires a lock: SET NX, the script of a fenced lock or of a redlock, or a question in the waiting line ("ask").
 inline bool takes_a_lock(std::span<const std::string_view> argv) noexcept {
-    constexpr std::array marks{std::string_view{"NX"},
-                               std::string_view{"ask"},
-                               exclusive::acquire_fenced_script.sha1,
-                               exclusive::acquire_fenced_script.text,
-                               redlock::acquire_in_turn_script.sha1,
-                               redlock::acquire_in_turn_script.text};
-    return std::ranges::find_first_of(argv, marks) != argv.end();
+    if (argv.size() < 4) {
+        return false;
+    }
+    const auto runs = [&](const script& which) { return argv[1] == which.sha1 || argv[1] == which.text; };
+    if (runs(line_script)) {
+        const auto keys = detail::number_in<std::size_t>(argv[2]);
+        return keys && *keys < argv.size() - 3 && argv[3 + *keys] == "ask";
+    }
+    return (argv[0] == "SET" && argv[3] == "NX") || runs(exclusive::acquire_fenced_script) ||
+           runs(redlock::acquire_in_turn_script);
 }
 
 } // namespace distlock::protocol

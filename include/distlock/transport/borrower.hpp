@@ -17,11 +17,11 @@
 #include "distlock/transport/stream.hpp"
 
 #include <algorithm>
-#include <array>
 #include <chrono>
 #include <concepts>
 #include <cstddef>
 #include <cstdint>
+#include <initializer_list>
 #include <memory>
 #include <optional>
 #include <span>
@@ -422,26 +422,33 @@ private:
     }
     /// Tells the server to end the command that blocks our connection (https://redis.io/docs/latest/commands/client-unblock/). Compares the address
     /// too, because after a failover another client may have our ID. Returns false if it does not work.
+    ///
+    /// CLIENT UNBLOCK crashes older servers if the command has not begun because writes are paused, as in a failover
+    /// (https://github.com/valkey-io/valkey/pull/2117). So first make sure that the command has arrived, and that a script runs behind it: a pause
+    /// holds up scripts too.
     bool unblock(const client_identity& who, time_point until) {
         if (!who.is_known()) {
             return false;
         }
         std::error_code ec;
-        const auto tell = [&](std::span<const std::string_view> argv) {
-            auto& common = here().common;
-            const auto asked = write(argv, command_timeout());
+        auto& common = here().common;
+        const auto tell = [&](std::initializer_list<std::string_view> argv) {
+            auto asked = write({argv.begin(), argv.size()}, command_timeout());
             common.ask(asked, until);
+            return asked;
+        };
+        const auto answer_to = [&](const handle& asked) {
             common.wait(*asked, bell_, until);
             common.give_up(*asked);
             return take_answer(asked, ec);
         };
-        const std::array<std::string_view, 4> list{"CLIENT", "LIST", "ID", who.id};
-        const auto found = tell(list);
-        if (ec || !found.is_string() || client_identity::in(found.text()) != who) {
+        const auto listing = tell({"CLIENT", "LIST", "ID", who.id});
+        const bool runs_scripts = answer_to(tell({"EVAL", "return 1", "0"})).is_integer();
+        const auto found = answer_to(listing);
+        if (!runs_scripts || !found.is_string() || client_identity::in(found.text()) != who) {
             return false;
         }
-        const std::array<std::string_view, 3> request{"CLIENT", "UNBLOCK", who.id};
-        return tell(request).is_integer() && !ec;
+        return !is_blocked(found.text()) || answer_to(tell({"CLIENT", "UNBLOCK", who.id})).is_integer();
     }
 
     const access of_;

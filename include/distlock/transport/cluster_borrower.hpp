@@ -239,11 +239,16 @@ private:
 
     /// Returns the node to which the reply redirects us; nullptr if it is no redirection.
     const node* redirection(const reply& answer, const node& by) {
+        if (answer.is_error() && protocol::has_code(answer.text(), "CLUSTERDOWN")) {
+            // It may be cut off from the others, and not know that they have replaced it.
+            here().ask_last(by);
+            here().suspect();
+        }
         const bool has_moved = answer.is_error() && protocol::has_code(answer.text(), "MOVED");
         if (!has_moved && !(answer.is_error() && protocol::has_code(answer.text(), "ASK"))) {
             return nullptr;
         }
-        const auto said = slot_redirection_in(answer.text(), by.host);
+        const auto said = slot_redirection_in(answer.text(), by.address.host);
         if (has_moved) {
             here().suspect(); // more slots have probably moved
         }

@@ -42,8 +42,9 @@ public:
     using time_point = lease_clock::time_point;
 
     struct node {
-        std::string host;
+        node_address address;
         std::shared_ptr<server_access<Clock>> to;
+        const node* found_before = nullptr;
     };
 
     /// `seeds` are the nodes that are asked first for the others. `reach` returns how to connect to a node.
@@ -76,19 +77,26 @@ public:
         auto& found = all_[where.text()];
         if (!found.to) {
             sources_.reserve(all_.size());
-            found = {where.host, std::make_shared<server_access<Clock>>(reach_(where))};
+            found = {where, std::make_shared<server_access<Clock>>(reach_(where)), newest_};
+            newest_ = &found;
             sources_.push_back(&found);
         }
         return found;
     }
-    /// Returns the addresses of all nodes found so far.
-    std::vector<node_address> known() {
-        const std::lock_guard guard{monitor_};
+    /// Returns the addresses of all nodes found so far. Needs no mutex, so a forked child may ask its parent's object.
+    std::vector<node_address> known() const {
         std::vector<node_address> found;
-        for (const auto& [address, each] : all_) {
-            found.push_back(*node_address_in(address, each.host));
+        for (const node* each = newest_; each != nullptr; each = each->found_before) {
+            found.push_back(each->address);
         }
+        std::ranges::reverse(found);
         return found;
+    }
+    /// Called in a forked child: the seeds may be gone by now.
+    void inherit(const cluster_nodes& parents) {
+        for (const auto& each : parents.known()) {
+            at(each);
+        }
     }
     /// Closes the shared connection to each node.
     void drop() {
@@ -177,8 +185,10 @@ public:
         }
         const std::lock_guard guard{monitor_};
         const auto now = Clock::now();
+        std::vector<const node*> visited; // each only once, because for a dead one that is an attempt to connect
         std::erase_if(releases_, [&](release& each) {
-            if (each.asked) {
+            if (each.asked && std::ranges::find(visited, each.to) == visited.end()) {
+                visited.push_back(each.to);
                 each.by->go_on();
             }
             if (each.asked && each.asked->is_settled()) {
@@ -223,7 +233,7 @@ private:
         // Only a quarter of the time left, so that other nodes can be asked too.
         const auto now = Clock::now();
         const auto answer = asking.execute(words, deadline > now ? now + (deadline - now) / 4 : deadline, ec);
-        const auto ranges = slot_ranges_in(answer, from.host);
+        const auto ranges = slot_ranges_in(answer, from.address.host);
         if (ranges.empty()) {
             why = "cannot get the slot map: " + std::string{asking.address()} + ": " +
                   (ec                  ? std::string{asking.last_error()}
@@ -247,6 +257,7 @@ private:
     typename Clock::monitor monitor_;
     std::map<std::string, node> all_;  // by host:port; nodes that left the cluster stay, as they are few
     std::vector<const node*> sources_; // all nodes, in the order in which they are asked for the slot map
+    std::atomic<const node*> newest_{nullptr};
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     bool is_stale_ = true;

@@ -69,6 +69,19 @@ public:
         }
     }
 
+    /// True if some releases were carried out so recently that a next master may not know them.
+    bool has_kept() const noexcept { return !kept_.empty(); }
+    /// Forgets releases that every server has heard of by now: replicas, and the sentinels' choice of the next master, are seconds behind at most.
+    void forget_releases(time_point now) noexcept {
+        constexpr std::chrono::seconds longest_failover{5};
+        constexpr std::size_t most = 10'000; // about 12 MB, which every command has to wait behind after a failover
+        while (!are_kept_in_doubt_ && !kept_.empty() &&
+               (now - kept_.first()->asked_at > longest_failover || kept_count_ > most)) {
+            --kept_count_;
+            settle(kept_.take_first(), {}, nullptr);
+        }
+    }
+
     /// Called after each login. Another server may not know the latest releases, so it gets them first.
     void note_login(bool is_another_server) noexcept {
         are_kept_in_doubt_ = false;
@@ -111,6 +124,10 @@ public:
             return true;
         }
         auto whose = asked_.take(oldest);
+        if (whose->is_release) {
+            is_demoted_ =
+                whose->coming.is_error() && protocol::remedy_for(whose->coming.text()) == protocol::remedy::reconnect;
+        }
         if (whose->was_sent_early && !whose->coming.is_integer(1)) {
             // This release may have overtaken an older command on the previous connection. That connection is closed by now, so release again.
             whose->sent_at = {};
@@ -132,6 +149,9 @@ public:
         return true;
     }
 
+    /// True if the server has refused the latest release in a way that suggests that it is no longer the master.
+    bool is_demoted() const noexcept { return is_demoted_; }
+
     // ---- errors
 
     /// Called when the connection has broken. Returns true if the server may still carry out some of what was sent.
@@ -144,6 +164,7 @@ public:
         }
         out_.clear();
         gone_ = 0;
+        is_demoted_ = false;
         const bool has_unanswered = !asked_.empty();
         are_kept_in_doubt_ = !kept_.empty();
         auto releases = std::move(refused_);
@@ -221,17 +242,6 @@ private:
                (!protocol::forbids_scripts(got.text()) || now - release.asked_at < longest_without_rights);
     }
 
-    /// Forgets releases that every server has heard of by now: replicas, and the sentinels' choice of the next master, are seconds behind at most.
-    void forget_releases(time_point now) noexcept {
-        constexpr std::chrono::seconds longest_failover{5};
-        constexpr std::size_t most = 10'000; // about 12 MB, which every command has to wait behind after a failover
-        while (!are_kept_in_doubt_ && !kept_.empty() &&
-               (now - kept_.first()->asked_at > longest_failover || kept_count_ > most)) {
-            --kept_count_;
-            settle(kept_.take_first(), {}, nullptr);
-        }
-    }
-
     /// Joins unsent commands, so that they are sent together. Not too many, because even a slow network has to take them within one time-out.
     void fill(std::uint64_t stream, bool only_releases, const std::string& no_scripts) noexcept {
         out_.clear();
@@ -269,6 +279,7 @@ private:
     chain<question_type> unsent_;
     chain<question_type> asked_;   // sent, but not answered
     chain<question_type> refused_; // releases to be sent again
+    bool is_demoted_ = false;
     bool keeps_releases_;
     chain<question_type> kept_; // carried out, but maybe unknown to the next master
     std::size_t kept_count_ = 0;

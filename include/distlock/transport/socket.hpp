@@ -155,9 +155,10 @@ private:
         }
         const auto whole =
             std::chrono::duration_cast<std::chrono::microseconds>(std::min<duration>(left, std::chrono::hours{1}));
+        const auto most = whole * 7 / 8; // Linux' timer may be an eighth late, so poll(2) waits for the rest
         timeval limit{};
-        limit.tv_sec = static_cast<decltype(limit.tv_sec)>(whole.count() / 1'000'000);
-        limit.tv_usec = static_cast<decltype(limit.tv_usec)>(whole.count() % 1'000'000);
+        limit.tv_sec = static_cast<decltype(limit.tv_sec)>(most.count() / 1'000'000);
+        limit.tv_usec = static_cast<decltype(limit.tv_usec)>(most.count() % 1'000'000);
         if (::setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) != 0) {
             return false;
         }
@@ -173,7 +174,7 @@ private:
     int fd_ = -1;
     bool owned_ = true;
     identity node_{};
-    duration blocks_for_{0}; // SO_RCVTIMEO; only for the receiving thread
+    duration blocks_for_{0}; // how long SO_RCVTIMEO may take; only for the receiving thread
 };
 
 } // namespace distlock::detail

@@ -141,11 +141,12 @@ struct client_commands {
 
     static std::string address_of(std::uint64_t id) { return "127.0.0.1:" + std::to_string(id); }
 
-    /// Only the fields by which clients find each other.
-    static reply line_of(std::uint64_t id) {
-        return reply::string("id=" + std::to_string(id) + " addr=" + address_of(id) + " laddr=127.0.0.1:6379\n");
+    /// Only the fields by which clients find each other, and whether this one is blocked.
+    static reply line_of(const session& who) {
+        return reply::string("id=" + std::to_string(who.id_) + " addr=" + address_of(who.id_) +
+                             " laddr=127.0.0.1:6379 flags=" + (who.block_ == session::block::none ? "N\n" : "b\n"));
     }
-    static reply client_info(call& c) { return line_of(c.from.id_); }
+    static reply client_info(call& c) { return line_of(c.from); }
 
     /// CLIENT LIST ID id
     static reply client_list(call& c) {
@@ -153,8 +154,8 @@ struct client_commands {
         if (c.argv.size() != 4 || !is_word(c.argv[2], "id") || !parse_integer(c.argv[3], id)) {
             return syntax_error();
         }
-        return c.at.sessions_.contains(static_cast<std::uint64_t>(id)) ? line_of(static_cast<std::uint64_t>(id))
-                                                                       : reply::string("");
+        const auto at = c.at.sessions_.find(static_cast<std::uint64_t>(id));
+        return at != c.at.sessions_.end() ? line_of(*at->second) : reply::string("");
     }
 
     /// CLIENT UNBLOCK id

@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/clock.hpp"
+#include "distlock/detail/sleeper.hpp"
+#include "distlock/endpoint.hpp"
+#include "distlock/transport/session.hpp"
+
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <mutex>
+#include <string>
+#include <utility>
+
+namespace distlock::detail {
+
+/// Asks twice a second whether the sentinels name another master than the one that a connection leads to. After a planned failover the old one still
+/// grants locks for 10 s: that is the time between +switch-master and +convert-to-slave in a sentinel's log.
+///
+/// The caller has to hold the connection's mutex in every call.
+template <threading_clock Clock>
+class master_check {
+public:
+    using time_point = lease_clock::time_point;
+    using lock = std::unique_lock<calling_mutex<Clock>>;
+
+    explicit master_check(const session& of) noexcept
+        : session_{of} {}
+
+    /// Called after each login. Forgets checks in progress, because they are older than the search that has led to this master.
+    /// `searched_at`: when that search began.
+    void note_login(time_point searched_at) {
+        ++logins_;
+        master_ = session_.server();
+        pending_ = nullptr;
+        no_waiting_until_ = {};
+        used_at_ = searched_at;
+        doubt_until_ = {};
+        check_at_ = searched_at + interval;
+    }
+
+    /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile.
+    bool finds_another(lock& guard, time_point until) {
+        const auto now = Clock::now();
+        until = std::min(session_.source().halfway_to(until), now + longest); // the command needs time too
+        if (until > now && now - std::exchange(used_at_, now) >= interval) {
+            doubt_until_ = now + longest;
+        }
+        if (pending_ && go_on(guard, until)) {
+            return true;
+        }
+        return !pending_ && go_on(guard, until); // that answer may be so old that the next check is due
+    }
+
+private:
+    static constexpr std::chrono::milliseconds interval{500};
+    static constexpr std::chrono::milliseconds longest{100};
+
+    /// Begins a check or continues it, if that is due. If the answer has not come by `until`, later callers look for it without waiting.
+    bool go_on(lock& guard, time_point until) {
+        constexpr std::chrono::seconds seldom{10};
+        constexpr std::chrono::milliseconds moment{10};
+        const auto now = Clock::now();
+        // One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
+        const bool doubts = now < doubt_until_;
+        if ((now < check_at_ && !doubts) || until <= now) {
+            return false;
+        }
+        auto check = std::exchange(pending_, nullptr);
+        if (!check) {
+            check = session_.new_search();
+            begun_at_ = now;
+        }
+        check_at_ = now + interval;
+        const bool waits = doubts || now >= no_waiting_until_;
+        if (waits) {
+            no_waiting_until_ = now + seldom; // unless a sentinel answers
+        }
+        const auto which = logins_;
+        const auto begun_at = begun_at_; // another thread may begin a check meanwhile
+        search_result found;
+        {
+            const unlocked meanwhile{guard};
+            std::string why;
+            bool is_refused = false;
+            found = check(false, waits ? until : now, why, is_refused);
+        }
+        if (which != logins_) {
+            return false;
+        }
+        if (found.is_pending) {
+            pending_ = std::move(check);
+            begun_at_ = begun_at;
+            check_at_ = now + moment;
+            return false;
+        }
+        check_at_ = begun_at + interval;
+        if (begun_at + longest >= doubt_until_) { // it began after the pause
+            doubt_until_ = {};
+        }
+        if (!found.master) {
+            return false;
+        }
+        no_waiting_until_ = {};
+        return found.master->host != master_.host || found.master->port != master_.port;
+    }
+
+    const session& session_;
+    endpoint master_; // a copy, because the thread that connects changes the session without the mutex
+    std::uint64_t logins_ = 0;
+    time_point check_at_{};   // when to ask again, or to look for the answer
+    session::finder pending_; // the sentinels have been asked, and have not answered yet
+    time_point begun_at_{};
+    time_point used_at_{};          // when the connection was last used
+    time_point doubt_until_{};      // after a pause
+    time_point no_waiting_until_{}; // so that silent sentinels seldom hold up a command
+};
+
+} // namespace distlock::detail
