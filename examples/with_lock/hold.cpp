@@ -110,7 +110,7 @@ int run_with(Lock& lock, const options& chosen, supervisor& command, const std::
             {.valid_until = lock.valid_until(), .lost = lock.lost(), .fence = chosen.permits == 0 ? lock.fence() : 0});
     } while (!command.ends_within(pause));
     const int code = command.wait();
-    if (code != exit_code::lock_lost) {
+    if (code != exit_code::lock_lost || lock.remaining() > chosen.ttl / 4) { // the command may use that code too
         release(lock, chosen);
     }
     return code;

@@ -280,6 +280,8 @@ unnoticed)
     run "$with_lock" job -- redis-cli -s "$folder/socket" del job
     expect 'exit code' "$code" 0
     expect_part 'message after a loss' "$err" 'it was lost before the command ended'
+    run "$with_lock" job -- sh -c "redis-cli -s '$folder/socket' del job; exit 124"
+    expect_part 'message after a command with the exit code of timeout' "$err" 'it was lost before the command ended'
     run "$with_lock" job -- kill -KILL "$server"
     expect 'exit code' "$code" 0
     expect_part 'message after a release without an answer' "$err" 'the lock may stay taken until its ttl is over'
