@@ -568,6 +568,19 @@ TEST_F(asio_test, WorkThatStoodStillUntilItsLeaseWasOverIsNoSuccess) {
     EXPECT_EQ(lock.lost(), loss_reason::expired);
 }
 
+TEST_F(asio_test, AnOwnerThatLocksAgainDoesNotWaitBehindOthers) {
+    asio_lock owner{redis, "k", {.ttl = 10s}};
+    asio_lock other{redis, "k"};
+    run([&]() -> task {
+        co_await owner.async_lock();
+        other.async_lock(callback{[&](std::error_code) { other.unlock(); }});
+        detail::net_error ec;
+        co_await owner.async_lock(asio::redirect_error(asio::use_awaitable, ec));
+        EXPECT_EQ(std::error_code{ec}, std::errc::resource_deadlock_would_occur);
+        owner.unlock();
+    });
+}
+
 TEST_F(asio_test, TellsOfALostLease) {
     run([&]() -> task {
         lock_options how{.ttl = 300ms, .watchdog = redis.watchdog()};

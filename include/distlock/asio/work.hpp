@@ -128,8 +128,9 @@ struct asio_work {
                 return conclude<Results...>(its, *op, work, others);
             };
             const std::shared_ptr<waiter> me{new waiter{ask, its->asks_for, its->gives_up_after, limit.deadline}};
-            // Owners that can share the lock ask the server at once, and do not wait for each other's answers.
-            if (limit.waits && limit.is_valid() && !limit.shares && !its->is_shared) {
+            // Owners that can share the lock ask the server at once, and do not wait for each other's answers. Nor does the owner itself
+            // wait for its error, because the others wait for the owner.
+            if (limit.waits && limit.is_valid() && !limit.shares && !its->is_shared && !its->lock.owns_lock()) {
                 its->server->waiting.enter(me, op->stop());
             } else {
                 ask(*me, nullptr);
