@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
+#include "distlock/detail/per_thread.hpp"
 #include "distlock/engine/ballot.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/command.hpp"
@@ -160,10 +161,7 @@ private:
         std::string error{};
         bool left_parts = false;
     };
-    static outcome& last_of_this_thread() {
-        static thread_local outcome its;
-        return its;
-    }
+    static outcome& last_of_this_thread() { return detail::per_thread<outcome>(); }
 
     void check(std::size_t different) {
         if (masters_.empty() || options_.patience <= std::chrono::milliseconds::zero()) {

@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/per_process.hpp"
+#include "distlock/detail/per_thread.hpp"
 
 #include <functional>
 #include <memory>
@@ -18,10 +19,7 @@ struct last_call {
     std::string error{};
     std::string address{};
 
-    static last_call& of_this_thread() {
-        static thread_local last_call its;
-        return its;
-    }
+    static last_call& of_this_thread() { return per_thread<last_call>(); }
 };
 
 /// For commands that a program sends over a connection directly, without a lock. Its threads take turns with one borrower.
