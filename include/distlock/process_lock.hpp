@@ -48,6 +48,8 @@ struct pass_options {
 ///
 /// In an outage, when lock() gives up in one thread, it also fails in the threads that have been waiting for this lock meanwhile.
 ///
+/// The threads have one place in the server's line together. A thread that gives up leaves it to the next one.
+///
 /// A running thread may take the free lock before a thread that has waited for less than 2 ms. Otherwise it is first come, first
 /// served. Every thread that gets the lock has at least half of the lease left (see pass_options::need); if less is left, the lease is
 /// released and the thread acquires a new one. With a fencing number or a min_hold, each thread acquires a lease of its own.
@@ -205,7 +207,7 @@ private:
             ec = std::make_error_code(std::errc::resource_deadlock_would_occur);
             complaint = "this thread already owns the lock";
         } else if (!stop.stop_requested() && (turn_.is_mine() || turn_.take(limit, stop))) {
-            return enter(limit, stop, outages, ec, why);
+            return enter(limit, stop, begun, outages, ec, why);
         } else if (const bool is_outage = nobody_knows_who_has_it(begun, limit.waits, stop); stop.stop_requested()) {
             ec = errc::cancelled;
             complaint = "a stop was requested";
@@ -249,9 +251,9 @@ private:
     }
 
     /// Called when it is this thread's turn. Goes on with the lease that the last thread passed on, if enough of it
-    /// is left; otherwise acquires a new one. `outages` is the value of outages_ when the caller arrived.
-    bool enter(detail::wait_limit limit, const std::stop_token& stop, std::uint64_t outages, std::error_code& ec,
-               std::string* why) {
+    /// is left; otherwise acquires a new one. `outages` is the value of outages_ when the caller arrived, at `begun`.
+    bool enter(detail::wait_limit limit, const std::stop_token& stop, time_point begun, std::uint64_t outages,
+               std::error_code& ec, std::string* why) {
         if (lock_.remaining() > need_) {
             return true;
         }
@@ -270,7 +272,15 @@ private:
             limit.deadline = soon; // after its deadline Lock would try once, with no deadline at all
         }
         const auto asked = Clock::now();
+        // If the thread before us has given up, we keep its place in the server's line. Otherwise, with a backlog of timed waits, each thread
+        // would start at the end with little time left, and none would ever get the lock.
+        if (begun >= gave_up_at_) {
+            in_line_since_ = asked;
+        } else if constexpr (requires { continue_wait(lock_, asked); }) {
+            continue_wait(lock_, in_line_since_);
+        }
         const bool acquired = detail::acquire(lock_, limit, stop, ec, why);
+        gave_up_at_ = acquired ? time_point::min() : Clock::now();
         if (!ec) {
             failing_since_ = time_point::max();
         } else if (ec != errc::cancelled) {
@@ -336,7 +346,9 @@ private:
     duration need_{0};         // with less than this left, the lease is not passed on
     time_point run_began_{};   // since then other processes have had no chance
     time_point left_at_{};     // when the lock was last released
-    std::error_code outage_;   // the error of the last outage
+    time_point in_line_since_{};
+    time_point gave_up_at_ = time_point::min(); // if the last thread that asked did not get the lock
+    std::error_code outage_;                    // the error of the last outage
 };
 
 } // namespace distlock

@@ -112,6 +112,9 @@ public:
     lease_clock::time_point valid_until() const noexcept { return lock_.valid_until(); }
     lease_clock::duration remaining() const noexcept { return lock_.remaining(); }
     std::uint64_t fence() const { return lock_.fence(); }
+    bool fenced() const noexcept requires requires(const Lock& its) { its.fenced(); }
+    { return lock_.fenced(); }
+    milliseconds min_hold() const noexcept { return lock_.min_hold(); }
     std::string_view key() const noexcept { return lock_.key(); }
     std::string_view token() const noexcept { return lock_.token(); }
     std::stop_token stop_token() const { return lock_.stop_token(); }

@@ -131,6 +131,53 @@ TEST_F(ProcessLockServer, without_runs_its_next_thread_waits_behind_other_proces
     EXPECT_EQ(order, (std::vector<std::string>{"stranger", "sibling"}));
 }
 
+// Otherwise a backlog of timed waits would starve for good: each thread would start at the end of the line, with little time left.
+TEST_F(ProcessLockServer, a_thread_that_gives_up_leaves_its_place_to_the_next_one) {
+    member owner{server(), "k", {.ttl = 1min}};
+    member here{server(), "k", {.ttl = 1min}};
+    member there{server(), "k", {.ttl = 1min}};
+    const auto in_line = [&](int count) {
+        return eventually([&] { return number({"ZCARD", "k:distlock.waiting{k}"}) == count; });
+    };
+    std::vector<std::string> order; // guarded by the lock
+    owner.lock.lock();
+    {
+        std::jthread first{
+            [&](const std::stop_token& stop) { EXPECT_THROW(here.shared.lock(stop), std::system_error); }};
+        EXPECT_TRUE(in_line(1));
+        const auto long_ago = lease_clock::now();
+        const std::jthread sibling{[&] {
+            const std::lock_guard guard{here.shared};
+            order.emplace_back("sibling");
+        }};
+        // A place is only as exact as the time that its command takes.
+        EXPECT_TRUE(eventually([&] { return counting_clock::waits == 1 && lease_clock::now() > long_ago + 1s; }));
+        const std::jthread stranger{[&] {
+            const std::lock_guard guard{there.lock};
+            order.emplace_back("stranger");
+        }};
+        EXPECT_TRUE(in_line(2));
+        first.request_stop();
+        first.join();
+        EXPECT_TRUE(in_line(2));
+        owner.lock.unlock();
+    }
+    EXPECT_EQ(order, (std::vector<std::string>{"sibling", "stranger"}));
+}
+
+TEST_F(ProcessLockServer, sees_through_a_recursive_lock_that_each_owner_needs_a_number) {
+    member here{server(), "k", {.ttl = 1min, .fenced = true}};
+    recursive_lock again{here.lock};
+    process_lock<decltype(again), counting_clock> shared{again, {.longest_run = 10s}};
+    shared.lock();
+    const std::jthread next{[&, before = shared.fence()] {
+        const std::lock_guard guard{shared};
+        EXPECT_GT(shared.fence(), before);
+    }};
+    EXPECT_TRUE(eventually([&] { return counting_clock::waits == 1; }));
+    shared.unlock();
+}
+
 // Otherwise a late write by one thread would look like the next one's own.
 TEST_F(ProcessLockServer, each_owner_has_its_own_fencing_number) {
     member here{server(), "k", {.ttl = 1min, .fenced = true}};
