@@ -282,6 +282,16 @@ TEST_F(MultiLock, takes_all_or_none) {
     EXPECT_TRUE(b.try_lock());
 }
 
+TEST_F(MultiLock, keeps_nothing_if_a_later_key_is_no_lock) {
+    multi_lock both{redis, {"a", "b"}, ten_seconds};
+    ask({"SET", "a", "theirs"});
+    ASSERT_FALSE(both.try_lock_for(200ms)); // so the next call goes straight to the line
+    ask({"DEL", "a"});
+    ask({"RPUSH", "b", "data"});
+    EXPECT_THROW(both.lock(), std::system_error);
+    EXPECT_EQ(number({"EXISTS", "a"}), 0);
+}
+
 TEST_F(MultiLock, a_ring_of_them_never_deadlocks) {
     constexpr int keys = 5;
     std::array<std::atomic<int>, keys> uses{}; // two owners at once would lose an increment

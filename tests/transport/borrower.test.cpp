@@ -164,7 +164,7 @@ TEST_F(Borrower, a_command_without_a_connection_by_its_deadline_is_never_sent) {
     lock.execute(take, in(10ms), ec);
     EXPECT_EQ(ec, errc::unreachable);
     EXPECT_EQ(lock.last_error(), "still connecting");
-    lock.await(wait_for_call, in(10ms), ec);
+    lock.block(wait_for_call, in(10ms), {}, {}, ec);
     EXPECT_EQ(ec, errc::unreachable);
     lock.send(take, in(10ms), ec);
     EXPECT_EQ(ec, errc::unreachable);
@@ -459,6 +459,54 @@ TEST_F(Borrower, closes_a_connection_that_it_cannot_unblock) {
         EXPECT_EQ(there.client_commands["UNBLOCK"], unblocks);
         EXPECT_EQ(there.closes, 1);
     }
+}
+
+TEST_F(Borrower, a_waiter_does_not_wait_long_for_a_connection_and_goes_on_connecting_later) {
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(lock.await(wait_for_call, in(1s), ec).is_nil()); }), 20ms);
+    EXPECT_FALSE(ec);
+    there.connecting = stream::progress::connected;
+    EXPECT_EQ(lock.await(wait_for_call, in(1s), ec), reply::status("OK"));
+    EXPECT_EQ(there.closes, 0);
+}
+
+TEST_F(Borrower, a_waiter_whose_login_is_refused_does_without_and_tries_once_a_second) {
+    there.answer = [](const argv&) { return "-WRONGPASS no\r\n"; };
+    transport waiter{std::make_shared<server_access<one_thread_clock>>(
+        session{{.password = "old"}, {}, std::make_shared<fake_source>(there)})};
+    for (int i = 0; i < 15; ++i) {
+        EXPECT_TRUE(waiter.await(wait_for_call, in(1s), ec).is_nil());
+        EXPECT_FALSE(ec);
+        waiting_clock::time += 100ms;
+    }
+    EXPECT_EQ(there.streams, 2);
+}
+
+// After one connection has died silently, the other idle ones may be dead too. So it is better to connect again.
+TEST_F(Borrower, takes_the_last_connection_unless_it_has_failed_to_connect) {
+    const session to{{}, {}, std::make_shared<fake_source>(there)};
+    connections<one_thread_clock> all{to};
+    auto good = all.take({}, {});
+    auto bad = all.take({}, {});
+    while (good->ready(in(1s)) == readiness::later) {
+    }
+    all.give_back(std::move(good));
+    all.give_back(std::move(bad));
+    bad = all.take({}, {});
+    ASSERT_FALSE(bad->is_open());
+    there.connecting = stream::progress::failed;
+    bad->ready(in(1s));
+    all.give_back(std::move(bad));
+    EXPECT_TRUE(all.take({}, {})->is_open());
+}
+
+TEST_F(Borrower, credentials_may_throw_anything) {
+    const hiredis_options how{.credentials = []() -> credentials { throw 42; }};
+    transport other{
+        std::make_shared<server_access<one_thread_clock>>(session{{}, how, std::make_shared<fake_source>(there)})};
+    other.execute(ping, in(1s), ec);
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_TRUE(other.last_error().starts_with("no credentials"));
 }
 
 TEST_F(Borrower, does_not_unblock_while_the_server_pauses_writes) {

@@ -162,6 +162,19 @@ TEST_F(ClusterBorrower, many_releases_for_a_dead_master_cost_no_more_connects_th
     EXPECT_LE(servers[5].connects, 10);
 }
 
+TEST_F(ClusterBorrower, a_kept_release_follows_a_slot_that_is_being_moved) {
+    master = 4;
+    servers[4].is_down = true;
+    lock.entrust(del, no_deadline, ec);
+    servers[4].is_down = false;
+    servers[4].answer = [](const test::resp::argv&) { return "-ASK 7629 n:5\r\n"; };
+    for (int i = 0; i < 20 && !lock.settle_releases(no_deadline); ++i) {
+        test::waiting_clock::time += 100ms;
+    }
+    EXPECT_EQ(servers[5].heard, (std::vector<test::resp::argv>{{"ASKING"}, {"DEL", "k"}}));
+    EXPECT_TRUE(lock.settle_releases(no_deadline));
+}
+
 TEST_F(ClusterBorrower, the_first_command_after_a_failover_delivers_a_kept_release) {
     hang(1);
     lock.entrust(del, no_deadline, ec);

@@ -88,6 +88,23 @@ TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_
     }
 }
 
+TEST_F(Conversation, a_release_waits_for_a_connection_if_the_last_one_was_refused_at_once) {
+    there.connecting = stream::progress::failed;
+    ASSERT_TRUE(wait(ask({"PING"})));
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*ask_to_release(), bell, in(500ms)); }), 500ms);
+}
+
+TEST_F(Conversation, the_failure_of_an_old_attempt_to_connect_is_not_the_last_try_for_releases) {
+    there.is_silent = true;
+    with->ready(in(10ms));
+    waiting_clock::time += 2s;
+    ask_to_release();
+    there.while_connecting = [&] { there.is_silent = false; };
+    EXPECT_TRUE(with->finish(in(100ms)));
+    EXPECT_TRUE(with->is_open());
+}
+
 TEST_F(Conversation, connects_for_the_first_command_and_stays_connected) {
     EXPECT_FALSE(with->is_open());
     for (int i = 0; i < 2; ++i) {
@@ -384,14 +401,13 @@ TEST_F(Conversation, releases_share_their_wait_for_a_connection) {
     EXPECT_EQ(time_to_send(ask({"PING"})), 100ms);
 }
 
-TEST_F(Conversation, a_release_does_not_wait_within_five_connect_timeouts_of_a_failure) {
-    for (const auto& [ago, waits] : {std::pair{4999ms, 0ms}, {5000ms, 100ms}}) {
+TEST_F(Conversation, a_release_waits_only_100_ms_within_five_connect_timeouts_of_a_time_out) {
+    for (const auto& [ago, waits] : {std::pair{4999ms, 100ms}, {5000ms, 500ms}}) {
         start_over();
-        there.connecting = stream::progress::failed;
-        with->ready({});
-        waiting_clock::time += ago;
         there.connecting = stream::progress::pending;
-        EXPECT_EQ(time_to_send(ask_to_release()), waits);
+        with->ready(in(5s));
+        waiting_clock::time += ago;
+        EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*ask_to_release(), bell, in(500ms)); }), waits);
     }
 }
 

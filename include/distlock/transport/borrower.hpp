@@ -65,39 +65,33 @@ public:
     }
 
     /// Sends a command that blocks at the server, over a connection that no other thread uses meanwhile. At the deadline, or when a stop is
-    /// requested, tells the server to end the command, and still returns its reply. Returns nil if all connections are in use for 20 ms.
+    /// requested, tells the server to end the command, and still returns its reply. Returns nil if there is no free and open connection within 20 ms:
+    /// the waiter cannot hear a call meanwhile, so it has to ask.
     reply await(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         return await(argv, deadline, std::stop_token{}, ec);
     }
     reply await(std::span<const std::string_view> argv, time_point deadline, const std::stop_token& stop,
                 std::error_code& ec) {
         constexpr std::chrono::milliseconds moment{20};
-        auto answer = block(argv, deadline, std::min(deadline, Clock::now() + moment), stop, ec);
-        if (!answer) {
-            ec.clear();
+        const auto patience = std::min(deadline, Clock::now() + moment);
+        if (auto over = here().take(patience, stop)) {
+            if (over->opens_by(patience)) {
+                return block_over(std::move(over), argv, deadline, stop, ec);
+            }
+            here().give_back(std::move(over)); // the next wait goes on connecting
         }
-        return std::move(answer).value_or(reply{});
+        ec.clear();
+        return {};
     }
-    /// The same, but returns nullopt if no connection was free by `patience`.
+    /// The same, but takes the time to connect, and returns nullopt if no connection was free by `patience`.
     std::optional<reply> block(std::span<const std::string_view> argv, time_point deadline, time_point patience,
                                const std::stop_token& stop, std::error_code& ec) {
-        auto& all = here();
-        auto over = all.take(patience, stop);
-        if (!over) {
-            ec = errc::unreachable;
-            reason_ = "all " + std::to_string(of_->to.options().connections) + " connections are in use";
-            return std::nullopt;
+        if (auto over = here().take(patience, stop)) {
+            return block_over(std::move(over), argv, deadline, stop, ec);
         }
-        constexpr std::chrono::hours endless{24 * 365};
-        const auto asked = write(argv, endless);
-        over->ask(asked, deadline);
-        const bool is_answered = outwait(*over, *asked, deadline, stop);
-        auto answer = take_answer(asked, ec);
-        if (!is_answered || answer.is_error()) { // after an error, the server may not be the one to ask any more
-            over->drop(conversation<Clock>::any_stream);
-        }
-        all.give_back(std::move(over));
-        return answer;
+        ec = errc::unreachable;
+        reason_ = "all " + std::to_string(of_->to.options().connections) + " connections are in use";
+        return std::nullopt;
     }
 
     // ---- to send now, and read the reply later
@@ -405,6 +399,19 @@ private:
     bool wait(conversation<Clock>& over, question<Clock>& asked, time_point deadline, const std::stop_token& stop,
               lease_clock::duration deafness = {}) {
         return until_stop(deadline, stop, deafness, [&](time_point until) { return over.wait(asked, bell_, until); });
+    }
+    reply block_over(std::unique_ptr<conversation<Clock>> over, std::span<const std::string_view> argv,
+                     time_point deadline, const std::stop_token& stop, std::error_code& ec) {
+        constexpr std::chrono::hours endless{24 * 365};
+        const auto asked = write(argv, endless);
+        over->ask(asked, deadline);
+        const bool is_answered = outwait(*over, *asked, deadline, stop);
+        auto answer = take_answer(asked, ec);
+        if (!is_answered || answer.is_error()) { // after an error, the server may not be the one to ask any more
+            over->drop(conversation<Clock>::any_stream);
+        }
+        here().give_back(std::move(over));
+        return answer;
     }
     /// Waits for the reply to a blocking command. At the deadline, or when a stop is requested, tells the server to end the command. Returns false
     /// if there is still no reply 100 ms later.

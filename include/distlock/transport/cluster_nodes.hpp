@@ -74,14 +74,7 @@ public:
 
     const node& at(const node_address& where) {
         const std::lock_guard guard{monitor_};
-        auto& found = all_[where.text()];
-        if (!found.to) {
-            sources_.reserve(all_.size());
-            found = {where, std::make_shared<server_access<Clock>>(reach_(where)), newest_};
-            newest_ = &found;
-            sources_.push_back(&found);
-        }
-        return found;
+        return find_or_add(where);
     }
     /// Returns the addresses of all nodes found so far. Needs no mutex, so a forked child may ask its parent's object.
     std::vector<node_address> known() const {
@@ -196,16 +189,18 @@ public:
                 if (!each.asked->ec && (!answer.is_error() || now - each.kept_at > longest)) {
                     return true;
                 }
+                if (const auto moving = slot_redirection_in(answer.text(), each.to->address.host);
+                    moving && protocol::has_code(answer.text(), "ASK")) {
+                    send(each, find_or_add(moving->to), true);
+                    return false;
+                }
                 is_stale_ = true; // the slot has moved, or its master is gone
                 each.asked.reset();
             }
             if (const auto* const to = masters_[each.slot];
-                to != nullptr && (to != each.to || (!each.asked && now - each.asked_at > calm))) {
-                each.by = std::make_unique<borrower<Clock>>(to->to);
-                const std::vector<std::string_view> argv{each.argv.begin(), each.argv.end()};
-                each.asked = each.by->ask(argv);
-                each.asked_at = now;
-                each.to = to;
+                to != nullptr && (to != each.master || (!each.asked && now - each.asked_at > calm))) {
+                send(each, *to, false);
+                each.master = to;
             }
             return false;
         });
@@ -218,10 +213,34 @@ private:
         std::uint16_t slot;
         time_point kept_at;
         time_point asked_at{};
-        const node* to = nullptr; // that was asked
+        const node* to = nullptr;     // that was asked
+        const node* master = nullptr; // of the slot at that time
         std::unique_ptr<borrower<Clock>> by{};
         typename borrower<Clock>::handle asked{};
     };
+
+    /// The caller holds the monitor.
+    const node& find_or_add(const node_address& where) {
+        auto& found = all_[where.text()];
+        if (!found.to) {
+            sources_.reserve(all_.size());
+            found = {where, std::make_shared<server_access<Clock>>(reach_(where)), newest_};
+            newest_ = &found;
+            sources_.push_back(&found);
+        }
+        return found;
+    }
+
+    static void send(release& which, const node& to, bool is_asking) {
+        which.by = std::make_unique<borrower<Clock>>(to.to);
+        if (is_asking) {
+            which.by->ask_before_next();
+        }
+        const std::vector<std::string_view> argv{which.argv.begin(), which.argv.end()};
+        which.asked = which.by->ask(argv);
+        which.asked_at = Clock::now();
+        which.to = &to;
+    }
 
     /// Asks this node for the slot map. Returns false if it has none, and sets `why`, and maybe `refusal`.
     bool learn(const node& from, time_point deadline, const std::stop_token& stop, std::string& why,

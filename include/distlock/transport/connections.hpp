@@ -49,6 +49,12 @@ public:
             ++made_;
             return made;
         }
+        // The last one that can connect, even if it is closed: older ones may have died silently.
+        const auto best =
+            std::find_if(idle_.rbegin(), idle_.rend(), [](const auto& each) { return !each->has_failed(); });
+        if (best != idle_.rend()) {
+            std::rotate(idle_.rbegin(), best, best + 1);
+        }
         auto last = std::move(idle_.back());
         idle_.pop_back();
         return last;
