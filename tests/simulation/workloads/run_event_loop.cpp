@@ -214,8 +214,12 @@ private:
                     *got = one.lock.acquire(mine, one.stop.get_token(), met.ec, nullptr);
                 }
                 if (*got) {
-                    all_.enters(one, one.lock, [this](const auto& other) {
-                        return me_.clock() < other.valid_until && books_.of(other.token).epoch == books_.epoch();
+                    const std::string token{me_.ask([&] { return one.lock.token(); })};
+                    all_.enters(one, one.lock, [&](const auto& other) {
+                        // If the server has lost the lock between two grants, either owner may hear of its own first.
+                        const auto epoch = books_.epoch();
+                        return me_.clock() < other.valid_until && books_.of(other.token).epoch == epoch &&
+                               books_.of(token).epoch == epoch;
                     });
                 }
                 done();
