@@ -11,6 +11,7 @@
 #include <atomic>
 #include <chrono>
 #include <cstddef>
+#include <functional>
 #include <mutex>
 #include <stdexcept>
 #include <stop_token>
@@ -39,6 +40,7 @@ public:
     bool try_lock(std::error_code& ec) {
         const alone guard{*this};
         ++acquired;
+        meanwhile();
         ec = failure;
         left = busy || ec ? 0ns : lease;
         return left > 0ns;
@@ -76,6 +78,7 @@ public:
 
     lease_clock::duration lease = 10s;
     std::error_code failure;
+    std::function<void()> meanwhile = [] {}; // runs during try_lock()
     bool busy = false;
     lease_clock::duration left{0};
     lease_clock::duration waited{0};
@@ -392,7 +395,7 @@ TEST_F(ProcessLock, is_still_whole_when_its_own_lock_runs_the_last_callbacks) {
     };
     int seen = 0;
     { const process_lock<own_lock, clock> ends{seen, "k", {}, {}}; }
-    EXPECT_EQ(seen, 1);
+    EXPECT_EQ(seen, 2);
 }
 
 /// In virtual time: another thread has the turn, and has just sent a command.
@@ -434,6 +437,23 @@ TEST_F(ProcessLockBehindACommand, the_answer_gets_100_ms_more_unless_it_is_a_sec
     EXPECT_EQ(manual_clock::elapsed(), 150ms);
     EXPECT_EQ(error_of_a_wait(850ms), errc::unreachable);
     EXPECT_EQ(manual_clock::elapsed(), 1s);
+}
+
+TEST_F(ProcessLockBehindACommand, the_error_repeats_what_the_last_failure_said) {
+    lock.failure = errc::refused;
+    std::error_code ec;
+    EXPECT_FALSE(it.try_lock(ec));
+    const auto reason = lock.last_error();
+    lock.meanwhile = [&] {
+        std::jthread{[&] {
+            try {
+                ADD_FAILURE() << it.try_lock_for(50ms);
+            } catch (const std::system_error& error) {
+                EXPECT_NE(std::string{error.what()}.find(reason), std::string::npos) << error.what();
+            }
+        }}.join();
+    };
+    EXPECT_FALSE(it.try_lock(ec));
 }
 
 TEST_F(ProcessLockBehindACommand, a_stop_ends_the_wait_for_the_answer) {

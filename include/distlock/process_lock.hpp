@@ -2,10 +2,10 @@
 #pragma once
 
 #include "distlock/clock.hpp"
-#include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/no_connection.hpp"
 #include "distlock/engine/lockable.hpp"
+#include "distlock/engine/outages.hpp"
 #include "distlock/engine/turn.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
@@ -13,7 +13,6 @@
 #include "distlock/outcome.hpp"
 
 #include <algorithm>
-#include <atomic>
 #include <chrono>
 #include <concepts>
 #include <cstdint>
@@ -132,7 +131,7 @@ public:
         }
         const end_of_turn after{*this};
         left_at_ = Clock::now();
-        return lock_.release();
+        return outcome_of(lock_.release());
     }
     /// The same with an error code.
     release_outcome release(std::error_code& ec) {
@@ -142,7 +141,7 @@ public:
         }
         const end_of_turn after{*this};
         left_at_ = Clock::now();
-        return lock_.release(ec);
+        return outcome_of(lock_.release(ec));
     }
 
     /// As Lock::extend(). Fails with std::errc::operation_not_permitted if the calling thread does not own the lock.
@@ -193,13 +192,17 @@ private:
         }
     };
 
+    /// A recursive_lock returns an optional.
+    static release_outcome outcome_of(std::optional<release_outcome> its) noexcept {
+        return its.value_or(release_outcome::unknown);
+    }
     static std::error_code not_ours() noexcept { return std::make_error_code(std::errc::operation_not_permitted); }
 
     bool acquire(const detail::wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why) {
         ec.clear();
         const char* complaint = "";
         const auto begun = Clock::now();
-        const auto outages = outages_.load();
+        const auto outages = outages_.count();
         if (!limit.is_valid()) {
             ec = errc::invalid_argument;
             complaint = detail::complaint_about_wait;
@@ -208,12 +211,12 @@ private:
             complaint = "this thread already owns the lock";
         } else if (!stop.stop_requested() && (turn_.is_mine() || turn_.take(limit, stop))) {
             return enter(limit, stop, begun, outages, ec, why);
-        } else if (const bool is_outage = nobody_knows_who_has_it(begun, limit.waits, stop); stop.stop_requested()) {
+        } else if (const bool is_outage = outages_.covers_wait(lock_, begun, limit.waits, stop);
+                   stop.stop_requested()) {
             ec = errc::cancelled;
             complaint = "a stop was requested";
         } else if (is_outage) {
-            ec = errc::unreachable;
-            complaint = "the thread that asks the server for the lock gets no useful answer";
+            return fail_like_others(errc::unreachable, ec, why);
         }
         if (ec && why != nullptr) {
             *why = detail::in_quotes(key()) + ": " + complaint;
@@ -221,37 +224,16 @@ private:
         return false;
     }
 
-    /// True if the threads that ask the server for the lock have had no useful answer for at least three quarters of the caller's wait, and for 20 ms.
-    /// If the caller did not wait, they must have had none for a second, because a distant server may just be slow.
-    /// An answer may be on its way, so it gets as much time to arrive as the last answer to any other wait.
-    bool nobody_knows_who_has_it(time_point begun, bool has_waited, const std::stop_token& stop) const {
-        if constexpr (requires { lock_.unanswered_since(); }) {
-            constexpr std::chrono::milliseconds worth_waiting{20};
-            constexpr std::chrono::seconds worth_nothing{1};
-            constexpr std::chrono::milliseconds moment{5};
-            const auto ended = Clock::now();
-            // Not the whole wait, because threads that come together do not ask together.
-            const auto long_ago =
-                std::min(begun + (ended - begun) / 4, ended - (has_waited ? duration{worth_waiting} : worth_nothing));
-            for (auto now = ended; !stop.stop_requested(); now = Clock::now()) {
-                const auto unanswered = lock_.unanswered_since();
-                if (failing_since_.load() <= long_ago && failed_at_.load() > long_ago) {
-                    return true;
-                }
-                if (unanswered > long_ago) {
-                    return false;
-                }
-                if (now - ended >= detail::shortest_exchange || now - unanswered >= worth_nothing) {
-                    return true;
-                }
-                Clock::sleep_until(now + moment, stop);
-            }
+    bool fail_like_others(std::error_code how, std::error_code& ec, std::string* why) {
+        ec = how;
+        if (why != nullptr) {
+            *why = outages_.describe();
         }
         return false;
     }
 
     /// Called when it is this thread's turn. Goes on with the lease that the last thread passed on, if enough of it
-    /// is left; otherwise acquires a new one. `outages` is the value of outages_ when the caller arrived, at `begun`.
+    /// is left; otherwise acquires a new one. `outages` is their count when the caller arrived, at `begun`.
     bool enter(detail::wait_limit limit, const std::stop_token& stop, time_point begun, std::uint64_t outages,
                std::error_code& ec, std::string* why) {
         if (lock_.remaining() > need_) {
@@ -259,12 +241,8 @@ private:
         }
         end_of_turn unless_acquired{*this};
         const bool has_patience = limit.waits && !limit.deadline;
-        if (has_patience && outages != outages_) {
-            ec = outage_;
-            if (why != nullptr) {
-                *why = detail::reason_of(lock_, ec);
-            }
-            return false;
+        if (has_patience && outages != outages_.count()) {
+            return fail_like_others(outages_.error(), ec, why);
         }
         lock_.unlock(); // nothing happens when the lock is not held
         let_others_in(limit, stop);
@@ -276,22 +254,13 @@ private:
         // would start at the end with little time left, and none would ever get the lock.
         if (begun >= gave_up_at_) {
             in_line_since_ = asked;
-        } else if constexpr (requires { continue_wait(lock_, asked); }) {
-            continue_wait(lock_, in_line_since_);
+        } else {
+            limit.since = in_line_since_;
         }
         const bool acquired = detail::acquire(lock_, limit, stop, ec, why);
         gave_up_at_ = acquired ? time_point::min() : Clock::now();
-        if (!ec) {
-            failing_since_ = time_point::max();
-        } else if (ec != errc::cancelled) {
-            failed_at_ = Clock::now();
-            failing_since_ = std::min(asked, failing_since_.load());
-        }
+        outages_.note(asked, has_patience, ec, ec ? detail::reason_of(lock_, ec) : std::string{});
         if (!acquired) {
-            if (has_patience && ec != errc::cancelled) {
-                outage_ = ec;
-                ++outages_;
-            }
             return false;
         }
         unless_acquired.is_due = false;
@@ -337,10 +306,7 @@ private:
     Lock& lock_;
     pass_options options_;
     detail::turn<Clock> turn_;
-    std::atomic<std::uint64_t> outages_{0}; // how often lock() has given up; changed by the thread whose turn it is
-    // All attempts to acquire the lock have failed between these two times.
-    std::atomic<time_point> failing_since_{time_point::max()};
-    std::atomic<time_point> failed_at_{time_point{}};
+    detail::outages<Clock> outages_{detail::reason_of(lock_, {})};
     // Only the thread whose turn it is uses the lock and these members.
     std::uint32_t passes_ = 0; // how often this lease was passed on
     duration need_{0};         // with less than this left, the lease is not passed on
@@ -348,7 +314,6 @@ private:
     time_point left_at_{};     // when the lock was last released
     time_point in_line_since_{};
     time_point gave_up_at_ = time_point::min(); // if the last thread that asked did not get the lock
-    std::error_code outage_;                    // the error of the last outage
 };
 
 } // namespace distlock

@@ -40,6 +40,9 @@ template <class Lock>
 class recursive_lock : detail::lockable<recursive_lock<Lock>, lease_clock> {
     using base = detail::lockable<recursive_lock, lease_clock>;
     friend base;
+    // A process_lock looks for the members that need these.
+    static constexpr bool shows_options = requires(const Lock& its) { its.fenced(); };
+    static constexpr bool shows_outages = requires(const Lock& its) { its.unanswered_since(); };
 
 public:
     /// The unit of a ttl.
@@ -112,9 +115,11 @@ public:
     lease_clock::time_point valid_until() const noexcept { return lock_.valid_until(); }
     lease_clock::duration remaining() const noexcept { return lock_.remaining(); }
     std::uint64_t fence() const { return lock_.fence(); }
-    bool fenced() const noexcept requires requires(const Lock& its) { its.fenced(); }
-    { return lock_.fenced(); }
-    milliseconds min_hold() const noexcept { return lock_.min_hold(); }
+    bool fenced() const noexcept requires shows_options { return lock_.fenced(); }
+    milliseconds min_hold() const noexcept requires shows_options { return lock_.min_hold(); }
+    lease_clock::time_point unanswered_since() const noexcept requires shows_outages {
+        return lock_.unanswered_since();
+    }
     std::string_view key() const noexcept { return lock_.key(); }
     std::string_view token() const noexcept { return lock_.token(); }
     std::stop_token stop_token() const { return lock_.stop_token(); }

@@ -135,6 +135,8 @@ TEST_F(ProcessLockServer, without_runs_its_next_thread_waits_behind_other_proces
 TEST_F(ProcessLockServer, a_thread_that_gives_up_leaves_its_place_to_the_next_one) {
     member owner{server(), "k", {.ttl = 1min}};
     member here{server(), "k", {.ttl = 1min}};
+    recursive_lock between{here.lock}; // has to pass the place on
+    process_lock<decltype(between), counting_clock> shared{between};
     member there{server(), "k", {.ttl = 1min}};
     const auto in_line = [&](int count) {
         return eventually([&] { return number({"ZCARD", "k:distlock.waiting{k}"}) == count; });
@@ -142,12 +144,11 @@ TEST_F(ProcessLockServer, a_thread_that_gives_up_leaves_its_place_to_the_next_on
     std::vector<std::string> order; // guarded by the lock
     owner.lock.lock();
     {
-        std::jthread first{
-            [&](const std::stop_token& stop) { EXPECT_THROW(here.shared.lock(stop), std::system_error); }};
+        std::jthread first{[&](const std::stop_token& stop) { EXPECT_THROW(shared.lock(stop), std::system_error); }};
         EXPECT_TRUE(in_line(1));
         const auto long_ago = lease_clock::now();
         const std::jthread sibling{[&] {
-            const std::lock_guard guard{here.shared};
+            const std::lock_guard guard{shared};
             order.emplace_back("sibling");
         }};
         // A place is only as exact as the time that its command takes.
@@ -176,6 +177,8 @@ TEST_F(ProcessLockServer, sees_through_a_recursive_lock_that_each_owner_needs_a_
     }};
     EXPECT_TRUE(eventually([&] { return counting_clock::waits == 1; }));
     shared.unlock();
+    shared.lock();
+    EXPECT_EQ(shared.release(), release_outcome::released);
 }
 
 // Otherwise a late write by one thread would look like the next one's own.

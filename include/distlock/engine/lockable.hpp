@@ -61,6 +61,10 @@ public:
                         std::error_code& ec) {
         return try_lock_for(time_left<Clock>(deadline), stop, ec);
     }
+    /// For locks that wrap this one.
+    bool try_lock_until(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why) {
+        return self().acquire(limit, stop, ec, why);
+    }
 
 protected:
     lockable() = default;
@@ -85,13 +89,13 @@ bool lockable<Lock, Clock>::acquire_or_throw(const char* operation, const wait_l
     return acquired;
 }
 
-/// Returns the reason why an operation of `lock` has failed, for any kind of lock.
+/// Returns the reason why an operation of `lock` has failed, for any kind of lock. Without a failure, this only names the lock.
 template <class Lock>
 std::string reason_of(const Lock& lock, std::error_code ec) {
     if constexpr (requires { lock.last_error(); }) {
         return lock.last_error();
     } else {
-        return in_quotes(lock.key()) + ": " + ec.message();
+        return in_quotes(lock.key()) + (ec ? ": " + ec.message() : "");
     }
 }
 
@@ -99,6 +103,11 @@ std::string reason_of(const Lock& lock, std::error_code ec) {
 template <class Lock>
 bool acquire(Lock& wrapped, const wait_limit& limit, const std::stop_token& stop, std::error_code& ec,
              std::string* why) {
+    if constexpr (requires { wrapped.try_lock_until(limit, stop, ec, why); }) {
+        if (limit.since) { // the usual members cannot pass a place in line on
+            return wrapped.try_lock_until(limit, stop, ec, why);
+        }
+    }
     bool acquired = false;
     if (!limit.waits) {
         acquired = wrapped.try_lock(ec);

@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/clock.hpp"
+#include "distlock/detail/exchange_time.hpp"
+#include "distlock/error.hpp"
+
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <cstdint>
+#include <mutex>
+#include <stop_token>
+#include <string>
+#include <system_error>
+#include <utility>
+
+namespace distlock::detail {
+
+/// Of the threads that share a lock object, only one asks the server. This class tells the others when that one gets no answers, so that they do not
+/// take an outage for a busy lock. Any thread may call any member.
+template <threading_clock Clock>
+class outages {
+public:
+    using time_point = lease_clock::time_point;
+
+    /// `name`: the key and the server, for errors whose reason is not known yet.
+    explicit outages(std::string name)
+        : name_{std::move(name)} {}
+
+    /// Notes the result of a call that began at `asked`. `was_patient`: it had no deadline.
+    void note(time_point asked, bool was_patient, std::error_code ec, std::string why) {
+        if (!ec) {
+            failing_since_ = time_point::max();
+        } else if (ec != errc::cancelled) {
+            const std::lock_guard guard{monitor_};
+            failed_at_ = Clock::now();
+            failing_since_ = std::min(asked, failing_since_.load());
+            why_ = std::move(why);
+            if (was_patient) {
+                error_ = ec;
+                ++count_;
+            }
+        }
+    }
+
+    /// How often a call without a deadline has given up, and the error of the last one.
+    /// @{
+    std::uint64_t count() const noexcept { return count_; }
+    std::error_code error() {
+        const std::lock_guard guard{monitor_};
+        return error_;
+    }
+    /// @}
+
+    /// Names the key, the server and, if the last call has failed, the reason.
+    std::string describe() {
+        const std::lock_guard guard{monitor_};
+        return (failing_since_.load() != time_point::max() ? why_ : name_) +
+               ": the thread that asks the server for the lock gets no useful answer";
+    }
+
+    /// Called by a thread that came at `begun`, and gives up before it is its turn. Returns true if `lock` has had no useful answer for three quarters
+    /// of that time, and for at least 20 ms. If the caller did not wait, it must have had none for a second, because a distant server may just be slow.
+    ///
+    /// An answer may be on its way. So this blocks for as long as any other wait does for its last answer.
+    template <class Lock>
+    bool covers_wait(const Lock& lock, time_point begun, bool has_waited, const std::stop_token& stop) const {
+        if constexpr (requires { lock.unanswered_since(); }) {
+            constexpr lease_clock::duration shortest_outage = std::chrono::milliseconds{20};
+            constexpr lease_clock::duration certain_outage = std::chrono::seconds{1};
+            constexpr std::chrono::milliseconds moment{5};
+            const auto ended = Clock::now();
+            // Not the whole wait, because threads that come together do not ask together.
+            const auto long_ago =
+                std::min(begun + (ended - begun) / 4, ended - (has_waited ? shortest_outage : certain_outage));
+            for (auto now = ended; !stop.stop_requested(); now = Clock::now()) {
+                const auto unanswered = lock.unanswered_since();
+                if (failing_since_.load() <= long_ago && failed_at_.load() > long_ago) {
+                    return true;
+                }
+                if (unanswered > long_ago) {
+                    return false;
+                }
+                if (now - ended >= shortest_exchange || now - unanswered >= certain_outage) {
+                    return true;
+                }
+                Clock::sleep_until(now + moment, stop);
+            }
+        }
+        return false;
+    }
+
+private:
+    const std::string name_;
+    std::atomic<std::uint64_t> count_{0};
+    // All calls between these two times have failed.
+    std::atomic<time_point> failing_since_{time_point::max()};
+    std::atomic<time_point> failed_at_{time_point{}};
+    typename Clock::monitor monitor_; // for the two members below
+    std::error_code error_;
+    std::string why_;
+};
+
+} // namespace distlock::detail
