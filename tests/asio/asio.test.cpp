@@ -28,6 +28,7 @@ namespace asio = boost::asio;
 #include <array>
 #include <atomic>
 #include <chrono>
+#include <csignal>
 #include <cstddef>
 #include <cstdint>
 #include <deque>
@@ -578,6 +579,22 @@ TEST_F(asio_test, AnOwnerThatLocksAgainDoesNotWaitBehindOthers) {
         co_await owner.async_lock(asio::redirect_error(asio::use_awaitable, ec));
         EXPECT_EQ(std::error_code{ec}, std::errc::resource_deadlock_would_occur);
         owner.unlock();
+    });
+}
+
+TEST_F(asio_test, TellsOfALossWhileTheExtensionThatShortenedTheLeaseIsUnanswered) {
+    run([&]() -> task {
+        asio_lock lock{redis, "k"};
+        co_await lock.async_lock();
+        bool is_answered = false;
+        lock.async_lost([&](std::error_code /*ec*/, loss_reason why) {
+            EXPECT_EQ(why, loss_reason::unreachable);
+            EXPECT_FALSE(is_answered);
+            ::kill(server().pid(), SIGCONT);
+        });
+        ::kill(server().pid(), SIGSTOP);
+        lock.async_extend(20ms, [&](std::error_code /*ec*/, bool /*is_extended*/) { is_answered = true; });
+        co_await until([&] { return is_answered; });
     });
 }
 

@@ -7,11 +7,14 @@
 #include "distlock/asio/server.hpp"
 #include "distlock/asio/waiting_room.hpp"
 #include "distlock/clock.hpp"
+#include "distlock/detail/limits.hpp"
+#include "distlock/engine/hold.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
 #include "distlock/lock_options.hpp"
 #include "distlock/outcome.hpp"
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <cstdint>
@@ -69,6 +72,8 @@ struct asio_state {
     fiber_clock::monitor lease{};           // notified when the lease is released or its end changes
     std::atomic<std::uint64_t> attempts{0}; // the last one has the present lease, if there is one
     std::stop_source gone{};                // stopped when the program destroys its lock object
+    // An extension shortens the lease before it is answered, but not to less than this.
+    lease_clock::time_point may_end_at = lease_clock::time_point::max();
 
     // What the program sees. It changes only when the program's handlers are called:
     std::uint64_t known = 0; // the attempt whose lease the program has heard of, and has not released
@@ -156,7 +161,10 @@ struct asio_work {
         return [ttl](const handle& its, const started<bool>& op) {
             its->turn.lock();
             conclude<bool>(its, *op, [&](std::error_code& ec) {
+                its->may_end_at = validity(fiber_clock::now(), std::clamp(ttl, shortest_ttl, longest_ttl));
+                its->lease.notify_all();
                 const bool is_ours = its->lock.extend(ttl, ec);
+                its->may_end_at = lease_clock::time_point::max();
                 its->lease.notify_all();
                 return is_ours;
             });
@@ -174,7 +182,8 @@ struct asio_work {
             turn.unlock();
             const std::lock_guard lease{its->lease};
             while (!op->stop().stop_requested() && its->attempts == attempt && its->lock.owns_lock()) {
-                its->lease.wait_until(its->lock.valid_until());
+                const auto soon = fiber_clock::now() + std::chrono::milliseconds{1};
+                its->lease.wait_until(std::min(its->lock.valid_until(), std::max(its->may_end_at, soon)));
             }
             if (its->attempts == attempt && (!was_held || its->lock.lost() != loss_reason::none)) {
                 op->finish({}, nullptr, its->lock.lost());
