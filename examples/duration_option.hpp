@@ -56,7 +56,7 @@ CLI::Option* add(CLI::App& app, const std::string& flag, Target& target, millise
         const auto time = read(text);
         if (!time || *time < least || *time > most) {
             throw CLI::ValidationError{flag, '\'' + text + "' is no duration from " + write(least) + " to " +
-                                                 write(most) + ", such as 500ms, 10s or 2min"};
+                                                 write(most) + ", such as 1500ms, 10s or 2min"};
         }
         target = *time;
     };

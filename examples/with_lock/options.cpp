@@ -113,6 +113,9 @@ command_line parse(int argc, char** argv) {
         return refuse(bad.what());
     }
 
+    if (chosen.min_hold > chosen.ttl && !chosen.inspect) {
+        return refuse("--min-hold is longer than the ttl: add --ttl " + duration_option::write(chosen.min_hold));
+    }
     chosen.command.assign(dashes == end ? end : dashes + 1, end);
     if (chosen.inspect != chosen.command.empty()) {
         return refuse(chosen.inspect ? "--inspect runs no command" : "no command: it comes last, after KEY and --");

@@ -102,6 +102,9 @@ public:
         auto& its = here_.get().shared;
         const auto cancelled = from_->waits.get().get_token();
         constexpr double years = 1e9; // longer waits never end, as with a std::timed_mutex
+        if (seconds == 0 && !cancelled.stop_requested()) {
+            return its.try_lock(); // so that an error names this call
+        }
         if (!(seconds >= years)) {
             // NaN becomes 0 too.
             return its.try_lock_for(std::chrono::duration<double>{std::max(0.0, seconds)}, cancelled);

@@ -386,6 +386,8 @@ job other -- true
 --url http://127.0.0.1 job -- true
 --url redis://:secret@127.0.0.1:99999 job -- true
 FLAGS
+    run "$with_lock" --min-hold 1h job -- true
+    expect_part 'the cure for a long --min-hold' "$err" '--ttl 1h'
     run "$with_lock" --help
     expect 'exit code of --help' "$code" 0
     for flag in url wait nonblock conflict-exit-code ttl min-hold fair inspect; do

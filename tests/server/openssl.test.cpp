@@ -47,7 +47,7 @@ authority& trusted() {
     return only;
 }
 
-constexpr auto unanswered = "no answer to the TLS handshake: is that the server's port for TLS?";
+constexpr auto unanswered = "no answer to the TLS handshake: the server is busy, or this is not its port for TLS";
 
 /// The time-outs are long enough for a busy machine.
 hiredis_options exactly(const openssl& how) { return {.connect_timeout = 20s, .command_timeout = 20s, .tls = how}; }

@@ -164,7 +164,7 @@ TEST_F(Borrower, a_command_without_a_connection_by_its_deadline_is_never_sent) {
     lock.execute(take, in(10ms), ec);
     EXPECT_EQ(ec, errc::unreachable);
     EXPECT_EQ(lock.last_error(), "still connecting");
-    lock.block(wait_for_call, in(10ms), {}, {}, ec);
+    lock.block(wait_for_call, in(10ms), {}, ec);
     EXPECT_EQ(ec, errc::unreachable);
     lock.send(take, in(10ms), ec);
     EXPECT_EQ(ec, errc::unreachable);
@@ -420,7 +420,7 @@ TEST_F(Borrower, does_not_block_while_all_connections_are_in_use) {
         transport other{access};
         other.keep_apart(100ms);
         other.execute(ping, in(1s), ec);
-        EXPECT_FALSE(lock.block(wait_for_call, in(1s), {}, {}, ec));
+        lock.block(wait_for_call, in(1s), {}, ec);
         EXPECT_EQ(ec, errc::unreachable);
         EXPECT_EQ(lock.last_error(), "all 2 connections are in use");
         EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(lock.await(wait_for_call, in(1s), ec).is_nil()); }), 20ms);

@@ -758,25 +758,18 @@ TEST_F(ConversationWithSentinels, repeats_answered_releases_once_and_only_to_ano
 }
 
 TEST_F(ConversationWithSentinels, after_a_pause_no_thread_sends_to_the_old_master) {
-    waiting_clock::time += 2s;
-    ++master->port;
-    talk::handle second;
-    while_searching = [&] { second = ask({"SET", "k"}); };
-    ask({"PING"});
-    ASSERT_TRUE(second && wait(second));
-    EXPECT_EQ(second->stream, 2U);
-}
-
-TEST_F(ConversationWithSentinels, an_old_reply_that_is_read_late_does_not_hide_a_pause) {
-    const auto old = ask({"PING"});
-    waiting_clock::time += 2s;
-    ASSERT_TRUE(wait(old));
-    ++master->port;
-    talk::handle second;
-    while_searching = [&] { second = ask({"SET", "k"}); };
-    ask({"PING"});
-    ASSERT_TRUE(second && wait(second));
-    EXPECT_EQ(second->stream, 2U);
+    for (const bool reads_old_reply : {false, true}) { // which must not hide the pause
+        const auto old = ask({"PING"});
+        ASSERT_TRUE(reads_old_reply || wait(old));
+        waiting_clock::time += 2s;
+        ASSERT_TRUE(wait(old));
+        ++master->port;
+        talk::handle second;
+        while_searching = [&] { second = ask({"SET", "k"}); };
+        ask({"PING"});
+        ASSERT_TRUE(second && wait(second));
+        EXPECT_EQ(second->stream, old->stream + 1);
+    }
 }
 
 TEST_F(ConversationWithSentinels, a_login_that_is_finished_after_a_pause_is_not_trusted) {

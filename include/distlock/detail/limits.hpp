@@ -50,8 +50,8 @@ inline std::string_view complaint_about(const lock_options& options) noexcept {
     if (constexpr std::chrono::milliseconds too_short{2}; options.ttl <= too_short) { // see drift_allowance()
         return "the ttl is below 3 ms, so the lease would be over before it is granted";
     }
-    if (const auto complaint = complaint_about_ttl(options.ttl); !complaint.empty()) {
-        return complaint;
+    if (options.ttl > longest_ttl) {
+        return "the ttl is longer than 365 days";
     }
     if (options.min_hold < std::chrono::milliseconds::zero() || options.min_hold > options.ttl) {
         return "min_hold is not between 0 and the ttl";

@@ -83,15 +83,15 @@ public:
         ec.clear();
         return {};
     }
-    /// The same, but takes the time to connect, and returns nullopt if no connection was free by `patience`.
-    std::optional<reply> block(std::span<const std::string_view> argv, time_point deadline, time_point patience,
-                               const std::stop_token& stop, std::error_code& ec) {
-        if (auto over = here().take(patience, stop)) {
+    /// The same, but waits for a connection until the deadline.
+    reply block(std::span<const std::string_view> argv, time_point deadline, const std::stop_token& stop,
+                std::error_code& ec) {
+        if (auto over = here().take(deadline, stop)) {
             return block_over(std::move(over), argv, deadline, stop, ec);
         }
         ec = errc::unreachable;
         reason_ = "all " + std::to_string(of_->to.options().connections) + " connections are in use";
-        return std::nullopt;
+        return {};
     }
 
     // ---- to send now, and read the reply later

@@ -51,12 +51,10 @@ public:
         return follow(argv, deadline, stop, ec,
                       [&](server& to, time_point) { return to.await(argv, deadline, stop, ec); });
     }
-    /// As in borrower, but returns nil if no connection was free; `ec` says so.
-    reply block(std::span<const std::string_view> argv, time_point deadline, time_point patience,
-                const std::stop_token& stop, std::error_code& ec) {
-        return follow(argv, deadline, stop, ec, [&](server& to, time_point) {
-            return to.block(argv, deadline, patience, stop, ec).value_or(reply{});
-        });
+    reply block(std::span<const std::string_view> argv, time_point deadline, const std::stop_token& stop,
+                std::error_code& ec) {
+        return follow(argv, deadline, stop, ec,
+                      [&](server& to, time_point) { return to.block(argv, deadline, stop, ec); });
     }
 
     /// If the server redirects the command, receive() follows the redirection.

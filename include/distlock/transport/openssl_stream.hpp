@@ -79,7 +79,7 @@ public:
             return progress::connected;
         }
         if (error == ETIMEDOUT) {
-            why = "no answer to the TLS handshake: is that the server's port for TLS?";
+            why = "no answer to the TLS handshake: the server is busy, or this is not its port for TLS";
             return progress::pending;
         }
         const auto verdict = SSL_get_verify_result(tls_.get());
