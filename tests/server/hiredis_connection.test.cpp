@@ -341,6 +341,34 @@ TEST_F(HiredisConnection, SilentNameServiceStretchesNoDeadline) {
     EXPECT_EQ(run(known, {"PING"}), reply::status("PONG")) << "at the last known address";
 }
 
+// Otherwise a client would stay with the old master when the sentinels name a new one.
+TEST_F(HiredisConnection, NeverTakesTheLastKnownAddressOfAnotherServer) {
+    for (const auto& next :
+         {endpoint{.host = "localhost", .port = 2}, endpoint{.host = test::host_with_two_addresses, .port = 1}}) {
+        detail::lookup names;
+        std::string why;
+        ASSERT_FALSE(names.find({.host = "localhost", .port = 1}, lease_clock::now() + plenty, why).empty());
+        const test::silent_name_service silence;
+        EXPECT_TRUE(names.find(next, lease_clock::now() + 150ms, why).empty());
+    }
+}
+
+TEST_F(HiredisConnection, MovesOnFromAnAddressThatAcceptsButNeverAnswers) {
+    const auto silent = detail::socket::owned(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    sockaddr_in address{};
+    address.sin_family = AF_INET;
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1);
+    address.sin_port = htons(static_cast<std::uint16_t>(server().port()));
+    ASSERT_EQ(::bind(silent.descriptor(), reinterpret_cast<sockaddr*>(&address), sizeof address), 0);
+    ASSERT_EQ(::listen(silent.descriptor(), 100), 0);
+    hiredis_connection conn{std::string{"redis://"} + test::host_with_two_addresses + ':' +
+                                std::to_string(server().port()),
+                            {.connect_timeout = 300ms}};
+    redis_lock lock{conn, "k"};
+    lock.lock();
+    EXPECT_EQ(lock.release(), release_outcome::released);
+}
+
 TEST_F(HiredisConnection, FullUnixQueueEndsAtTheTimeOutToo) {
     const test::temp_dir dir;
     const auto path = (dir.path() / "s").string();

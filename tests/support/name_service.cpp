@@ -6,6 +6,7 @@
 
 #include <condition_variable>
 #include <mutex>
+#include <string_view>
 
 namespace {
 
@@ -22,6 +23,10 @@ extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo
     if (hints == nullptr || (hints->ai_flags & AI_NUMERICHOST) == 0) {
         std::unique_lock lock{mutex};
         changed.wait(lock, [] { return !is_silent; });
+        if (name != nullptr && std::string_view{name} == distlock::test::host_with_two_addresses) {
+            const int code = real("127.0.0.2", service, hints, found);
+            return code != 0 ? code : real("127.0.0.1", service, hints, &(*found)->ai_next);
+        }
     }
     return real(name, service, hints, found);
 }

@@ -307,6 +307,16 @@ TEST_F(BorrowerApart, a_command_need_not_follow_a_release_that_was_carried_out) 
     EXPECT_TRUE(has_taken_the_connection());
 }
 
+TEST_F(BorrowerApart, others_repeat_a_release_that_follows_an_unanswered_command) {
+    answer_only_logins();
+    owner->execute(take, in(10ms), ec);
+    there.heard.clear();
+    owner->entrust(give_back, in(10ms), ec);
+    transport{access}.settle_releases(in(10ms));
+    EXPECT_EQ(there.heard.size(), 2U);
+    EXPECT_EQ(there.client_commands["KILL"], 1) << "or the command could come after the release";
+}
+
 TEST_F(BorrowerApart, others_make_up_for_a_release_that_it_could_not_send) {
     owner->drop();
     there.is_down = true;
@@ -566,9 +576,20 @@ TEST_F(Borrower, reports_each_move_of_the_master_once) {
     master.port = 7000;
     waiting_clock::time += 1s;
     EXPECT_TRUE(moving.has_moved());
-    EXPECT_FALSE(moving.has_moved());
     moving.execute(ping, in(1s), ec);
+    EXPECT_FALSE(moving.has_moved());
     EXPECT_EQ(moving.address(), "mymaster at 127.0.0.1:7000");
+}
+
+TEST_F(Borrower, the_master_may_have_moved_while_there_was_no_connection) {
+    transport moving{through_sentinels()};
+    EXPECT_TRUE(moving.has_moved());
+    moving.execute(ping, in(1s), ec);
+    EXPECT_FALSE(moving.has_moved());
+    moving.drop();
+    moving.execute(ping, in(1s), ec);
+    EXPECT_TRUE(moving.has_moved());
+    EXPECT_FALSE(moving.has_moved());
 }
 
 TEST_F(Borrower, doubt_only_closes_a_connection_of_its_own_to_a_master_that_moves) {

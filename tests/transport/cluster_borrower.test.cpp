@@ -89,6 +89,32 @@ TEST_F(ClusterBorrower, a_master_that_has_failed_is_asked_last_for_the_slot_map)
     EXPECT_EQ(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 0s);
 }
 
+TEST_F(ClusterBorrower, calls_that_last_less_than_four_round_trips_follow_a_failover) {
+    hang(1);
+    master = 5;
+    for (auto& each : servers) {
+        each.delay = 80ms;
+    }
+    int failures = 0;
+    while (failures < 20 && !lock.execute(del, test::waiting_clock::now() + 200ms, ec).is_integer(1)) {
+        ++failures;
+    }
+    EXPECT_LE(failures, 3);
+}
+
+TEST_F(ClusterBorrower, asks_a_replica_if_the_only_master_has_failed) {
+    seed_count = 1;
+    transport shared{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+    servers[0].answer = [](const test::resp::argv&) {
+        return "*1\r\n*4\r\n:0\r\n:16383\r\n*2\r\n$1\r\nn\r\n:0\r\n*2\r\n$1\r\nn\r\n:5\r\n";
+    };
+    shared.execute(del, no_deadline, ec);
+    servers[0].is_silent = true;
+    master = 5;
+    shared.execute(del, no_deadline, ec);
+    EXPECT_EQ(shared.execute(del, no_deadline, ec), reply::integer(1));
+}
+
 TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {
     ASSERT_TRUE(is_served());
     servers[0].answer = [old_map = servers[0].answer({"CLUSTER"})](const test::resp::argv& words) {

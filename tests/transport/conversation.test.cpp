@@ -88,6 +88,17 @@ TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_
     }
 }
 
+TEST_F(Conversation, logs_in_again_after_its_login_has_expired) {
+    open();
+    there.answer = [&](const argv&) { return there.streams < 2 ? "-NOAUTH no\r\n" : ":1\r\n"; };
+    waiting_clock::time += 1s;
+    for (const bool is_refused : {true, false}) {
+        const auto asked = ask({"PING"});
+        ASSERT_TRUE(wait(asked));
+        EXPECT_EQ(asked->answer.is_error(), is_refused);
+    }
+}
+
 TEST_F(Conversation, a_release_waits_for_a_connection_if_the_last_one_was_refused_at_once) {
     there.connecting = stream::progress::failed;
     ASSERT_TRUE(wait(ask({"PING"})));
@@ -737,7 +748,7 @@ protected:
     bool searches_after(lease_clock::duration pause, lease_clock::duration time = 1s) {
         waiting_clock::time += pause;
         searches = 0;
-        with->masters(in(time));
+        with->next_stream(in(time));
         return searches > 0;
     }
 
@@ -831,7 +842,7 @@ TEST_F(ConversationWithSentinels, follows_the_master_to_another_host_or_port) {
     const auto unanswered = ask({"PING"});
     master->port = 7000;
     waiting_clock::time += 500ms;
-    EXPECT_EQ(with->masters(in(1s)), 2U);
+    EXPECT_EQ(with->next_stream(in(1s)), 3U);
     expect_failure(unanswered, errc::unknown_outcome, "there is another master");
     open();
     EXPECT_EQ(with->address(), "mymaster at other:7000");

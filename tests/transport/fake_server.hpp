@@ -85,6 +85,7 @@ struct fake_server {
     int error = 0;                   // what the next receive() fails with
     std::vector<resp::argv> heard{}; // without what a connection asks by itself
     int streams = 0;
+    lease_clock::duration delay{};        // of its answers
     std::map<int, std::string> answers{}; // by stream, not received yet
 
     stream::progress connecting = stream::progress::connected; // `failed` takes no time, unlike with `is_down`
@@ -171,6 +172,7 @@ public:
             }
             return 0;
         }
+        arrives_at_ = waiting_clock::now() + to_.delay;
         sent_ += octets;
         while (const auto next = resp::read_command(sent_)) {
             to_.hear(number_, next->words);
@@ -182,7 +184,9 @@ public:
         ++to_.receives;
         run_step(to_.while_receiving);
         auto& answers = to_.answers[number_];
-        const auto count = to_.is_silent ? 0 : std::min(answers.size(), into.size());
+        waiting_clock::time = std::max(waiting_clock::time, std::min(until, arrives_at_));
+        const auto count =
+            to_.is_silent || waiting_clock::time < arrives_at_ ? 0 : std::min(answers.size(), into.size());
         std::copy_n(answers.begin(), count, into.begin());
         answers.erase(0, count);
         if (count == 0 && !to_.is_closing) {
@@ -196,6 +200,7 @@ private:
     fake_server& to_;
     int number_ = 0;
     std::string sent_;
+    time_point arrives_at_{};
 };
 
 class fake_source final : public stream_source {

@@ -14,9 +14,11 @@
 #include "distlock/transport/connections.hpp"
 #include "distlock/transport/conversation.hpp"
 #include "distlock/transport/question.hpp"
+#include "distlock/transport/resp.hpp"
 #include "distlock/transport/stream.hpp"
 
 #include <algorithm>
+#include <array>
 #include <chrono>
 #include <concepts>
 #include <cstddef>
@@ -131,7 +133,8 @@ public:
         auto& over = line();
         // Even after a stop, wait for as long as an answer usually takes: the caller wants to know that nothing is left on the server.
         const auto usual = 2 * waiting().latest_answer.load();
-        if (!wait(over, *asked, deadline, stop(), usual)) {
+        is_unanswered_ = !wait(over, *asked, deadline, stop(), usual);
+        if (is_unanswered_) {
             over.give_up(*asked);
         }
         auto answer = take_answer(asked, ec);
@@ -151,6 +154,9 @@ public:
         }
         queue(asked, deadline);
         line().wait_until_sent(*asked, bell_, deadline);
+        if (own_ && is_unanswered_) {
+            own_->drop(conversation<Clock>::any_stream);
+        }
         if (own_ && !own_->is_open()) {
             share(*asked);
             ec = errc::unknown_outcome; // its reply may only show what the copy did
@@ -246,8 +252,8 @@ public:
     /// @{
     bool may_move() const noexcept { return of_->to.moves(); }
     bool has_moved() {
-        const auto found = line().masters(Clock::now() + command_timeout());
-        return std::exchange(masters_, found) != found;
+        const auto found = line().next_stream(Clock::now() + command_timeout());
+        return std::exchange(expected_stream_, found) != found || !line().is_open();
     }
     /// @}
     std::string_view address() const noexcept { return address_.empty() ? of_->to.address() : address_; }
@@ -315,8 +321,15 @@ private:
     void share(const question<Clock>& release) {
         auto copy = std::make_shared<question<Clock>>();
         copy->write({}, release.patience);
-        copy->octets = release.octets;
+        copy->octets.clear();
         copy->replies = release.replies;
+        // The copy must not overtake those commands. (A Unix socket delays nothing, and its address would not tell us from a later client with our ID.)
+        if (const auto old = own_->left_behind(); old.is_known() && of_->to.server().path.empty()) {
+            append_command(copy->octets,
+                           std::array<std::string_view, 6>{"CLIENT", "KILL", "ID", old.id, "ADDR", old.address});
+            ++copy->replies;
+        }
+        copy->octets += release.octets;
         copy->is_release = true;
         here().common.ask(std::move(copy), {});
     }
@@ -462,6 +475,7 @@ private:
     std::uint64_t generation_ = fork_generation(); // of the process that has used this object last
     bool is_apart_ = false;
     bool is_asking_ = false;
+    bool is_unanswered_ = false; // the last reply did not come in time, so the connection may be dead
     const std::stop_token* stop_ = nullptr;
     lease_clock::duration patience_{0}; // added to the command time-out
     std::unique_ptr<conversation<Clock>> own_;
@@ -471,9 +485,9 @@ private:
     handle last_shared_; // the last command, if it had to share a connection and its reply has not been received
     time_point released_at_{};
     std::uint64_t sent_ = 0;
-    std::uint64_t stream_ = 0;  // that brought the last reply
-    std::uint64_t masters_ = 0; // at the last call of has_moved()
-    std::string address_;       // of that stream's server
+    std::uint64_t stream_ = 0;          // that brought the last reply
+    std::uint64_t expected_stream_ = 1; // at the last call of has_moved()
+    std::string address_;               // of that stream's server
     std::string reason_;
 };
 

@@ -139,10 +139,11 @@ public:
             if (!is_known) {
                 ask_last(*each);
             }
-            if (is_known || stop.stop_requested() || Clock::now() >= enough_at) {
+            if (is_known || stop.stop_requested() || Clock::now() >= std::min(enough_at, deadline)) {
                 break;
             }
         }
+        has_search_failed_ = !is_known;
         if (is_known) {
             refusal.reset(); // another node has given the map
         }
@@ -249,9 +250,10 @@ private:
         asking.obey(&stop);
         std::error_code ec;
         const std::array<std::string_view, 2> words{"CLUSTER", "SLOTS"};
-        // Only a quarter of the time left, so that other nodes can be asked too.
+        // Only a quarter of the time left, so that other nodes can be asked too. But if that was not enough for any of them, they may all be far away.
         const auto now = Clock::now();
-        const auto answer = asking.execute(words, deadline > now ? now + (deadline - now) / 4 : deadline, ec);
+        const auto answer =
+            asking.execute(words, deadline > now && !has_search_failed_ ? now + (deadline - now) / 4 : deadline, ec);
         const auto ranges = slot_ranges_in(answer, from.address.host);
         if (ranges.empty()) {
             why = "cannot get the slot map: " + std::string{asking.address()} + ": " +
@@ -267,6 +269,11 @@ private:
         for (const auto& each : ranges) {
             std::fill(masters.begin() + each.first, masters.begin() + each.last + 1, &at(each.master));
         }
+        for (const auto& each : ranges) { // if all masters fail, only these can name the next ones
+            for (const auto& replica : each.replicas) {
+                at(replica);
+            }
+        }
         const std::lock_guard guard{monitor_};
         masters_ = std::move(masters);
         return true;
@@ -280,6 +287,7 @@ private:
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     bool is_stale_ = true;
+    std::atomic<bool> has_search_failed_{false};
     std::list<release> releases_;
     std::atomic<bool> has_releases_{false};
 };

@@ -70,6 +70,9 @@ public:
         next_at_ = {};
     }
 
+    /// The next attempt begins with the next address.
+    void move_on() noexcept { ++first_; }
+
     /// Appends what poll(2) has to watch for this object.
     void watch(std::vector<pollfd>& entries) const {
         for (const auto& each : attempts_) {
@@ -102,7 +105,7 @@ private:
     }
 
     void begin_next(std::string& why) {
-        const auto& address = addresses_[next_];
+        const auto& address = addresses_[(first_ + next_) % addresses_.size()];
         const int family = address.get()->sa_family;
         const int fd = on_this_system::stream_socket(family);
         const int error = fd < 0 || ::connect(fd, address.get(), address.size) != 0 ? errno : 0;
@@ -155,7 +158,8 @@ private:
 
     lookup lookup_;
     std::vector<socket_address> addresses_;
-    std::size_t next_ = 0; // index of the address to try next
+    std::size_t first_ = 0; // the address to begin with
+    std::size_t next_ = 0;  // how many have been tried
     time_point next_at_{};
     std::vector<socket> attempts_;
     std::vector<pollfd> entries_;

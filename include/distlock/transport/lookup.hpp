@@ -46,6 +46,11 @@ public:
             generation_ = fork_generation();
             question_ = nullptr;
         }
+        if (auto name = host.address(); name != name_) { // sentinels have named another master
+            name_ = std::move(name);
+            question_ = nullptr;
+            known_.clear();
+        }
         if (!question_) {
             question_ = begin(host);
             takes_long_at_ = lease_clock::now() + std::chrono::milliseconds{100};
@@ -129,6 +134,7 @@ private:
     }
 
     std::uint64_t generation_ = fork_generation();
+    std::string name_; // the host and port that the members below are about
     std::shared_ptr<question> question_;
     time_point takes_long_at_{};
     std::vector<socket_address> known_;

@@ -64,6 +64,7 @@ struct slot_range {
     std::uint16_t first;
     std::uint16_t last;
     node_address master;
+    std::vector<node_address> replicas{};
 };
 
 /// Returns the host of a node that does not say it in its first field. It may be in the node's metadata, as "ip" and a value. Otherwise it is
@@ -73,12 +74,32 @@ inline std::string unnamed_host_in(const reply& node, std::string_view asked) {
     if (node.elements().size() > metadata) {
         const auto& pairs = node.elements()[metadata].elements();
         for (std::size_t i = 0; i + 1 < pairs.size(); i += 2) {
-            if (pairs[i] == reply::string("ip") && pairs[i + 1].is_string()) {
+            if (pairs[i] == reply::string("ip") && pairs[i + 1].is_string() && !pairs[i + 1].text().empty()) {
                 return pairs[i + 1].text();
             }
         }
     }
     return std::string{asked};
+}
+
+inline std::optional<std::uint16_t> number_up_to(std::int64_t most, const reply& number) {
+    return number.is_integer() && number.as_integer() >= 0 && number.as_integer() <= most
+               ? std::optional{static_cast<std::uint16_t>(number.as_integer())}
+               : std::nullopt;
+}
+
+/// Reads one node in the reply to CLUSTER SLOTS.
+inline std::optional<node_address> listed_node_in(const reply& node, std::string_view asked) {
+    if (node.elements().size() < 2) {
+        return std::nullopt;
+    }
+    const auto& host = node.elements()[0];
+    const auto port = number_up_to(65535, node.elements()[1]);
+    if (!port || !(host.is_string() || host.is_nil())) {
+        return std::nullopt;
+    }
+    const bool named = host.is_string() && !host.text().empty() && host.text() != "?";
+    return node_address{named ? host.text() : unnamed_host_in(node, asked), *port};
 }
 
 /// Reads the reply to CLUSTER SLOTS: arrays of a first slot, a last slot, the master and its replicas, where a node is an array of a host, a port and
@@ -87,21 +108,19 @@ inline std::vector<slot_range> slot_ranges_in(const reply& slots, std::string_vi
     std::vector<slot_range> found;
     for (const auto& range : slots.elements()) {
         const auto& parts = range.elements();
-        if (parts.size() < 3 || parts[2].elements().size() < 2) {
+        if (parts.size() < 3) {
             continue;
         }
-        const auto number = [](const reply& text, std::int64_t most) {
-            return text.is_integer() && text.as_integer() >= 0 && text.as_integer() <= most
-                       ? std::optional{static_cast<std::uint16_t>(text.as_integer())}
-                       : std::nullopt;
-        };
-        const auto first = number(parts[0], slots_of_a_cluster - 1);
-        const auto last = number(parts[1], slots_of_a_cluster - 1);
-        const auto& host = parts[2].elements()[0];
-        const auto port = number(parts[2].elements()[1], 65535);
-        if (first && last && *first <= *last && port && (host.is_string() || host.is_nil())) {
-            const bool named = host.is_string() && !host.text().empty() && host.text() != "?";
-            found.push_back({*first, *last, {named ? host.text() : unnamed_host_in(parts[2], asked), *port}});
+        const auto first = number_up_to(slots_of_a_cluster - 1, parts[0]);
+        const auto last = number_up_to(slots_of_a_cluster - 1, parts[1]);
+        const auto master = listed_node_in(parts[2], asked);
+        if (first && last && *first <= *last && master) {
+            found.push_back({*first, *last, *master});
+            for (std::size_t i = 3; i < parts.size(); ++i) {
+                if (const auto replica = listed_node_in(parts[i], asked)) {
+                    found.back().replicas.push_back(*replica);
+                }
+            }
         }
     }
     return found;

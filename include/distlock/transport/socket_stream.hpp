@@ -33,10 +33,14 @@ public:
         const auto made = connector_.go_on(to, until, why);
         if (made == progress::connected) {
             socket_ = connector_.take();
+            is_silent_ = true;
         }
         return made;
     }
     void close() noexcept override {
+        if (std::exchange(is_silent_, false)) { // a proxy that has lost its server still accepts connections
+            connector_.move_on();
+        }
         socket_.close();
         connector_.give_up();
     }
@@ -45,7 +49,9 @@ public:
         return socket_.send(octets, until, error);
     }
     std::size_t receive(std::span<char> into, time_point until, int& error) override {
-        return socket_.receive(into, until, error);
+        const auto count = socket_.receive(into, until, error);
+        is_silent_ = is_silent_ && count == 0;
+        return count;
     }
 
     /// Appends what poll(2) has to watch for this stream.
@@ -60,6 +66,7 @@ public:
 private:
     connector connector_;
     socket socket_;
+    bool is_silent_ = false; // nothing has arrived since we have connected
 };
 
 } // namespace detail
