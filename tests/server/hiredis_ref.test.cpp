@@ -204,5 +204,16 @@ TEST_F(HiredisRef, LockIsTakenAgainAfterReset) {
     expect_no_keys();
 }
 
+// The late reply to the program's command would pass for ours.
+TEST_F(HiredisRef, DoesNotUseAContextWhoseLastCommandHasTimedOut) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get()};
+    redisSetTimeout(mine.get(), {0, 1000});
+    ASSERT_EQ(redisCommand(mine.get(), "BLPOP nothing 0"), nullptr);
+    std::error_code ec;
+    run(conn, {"PING"}, ec);
+    EXPECT_EQ(ec, errc::unreachable);
+}
+
 } // namespace
 } // namespace distlock
