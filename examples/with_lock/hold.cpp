@@ -90,6 +90,20 @@ void release(Lock& lock, const options& chosen) {
     }
 }
 
+/// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives.
+void undo_attempts(distlock::pool<>& redis, const options& chosen, const std::stop_token& stop) {
+    using clock = distlock::lease_clock;
+    distlock::pool<>::borrower connection{redis};
+    const auto give_up_at = clock::now() + std::min<clock::duration>(chosen.ttl, 5s);
+    do {
+        clock::sleep_until(clock::now() + 100ms); // first, because the newest commands do not count
+        if (connection.settle_releases(clock::now() + 100ms)) {
+            return;
+        }
+    } while (clock::now() < give_up_at && !stop.stop_requested());
+    complain(chosen, "an earlier attempt was not answered: the lock may stay taken until its ttl is over");
+}
+
 template <class Lock>
 int run_with(Lock& lock, const options& chosen, supervisor& command, const std::stop_token& stop) {
     warn_of_nesting(chosen);
@@ -109,10 +123,12 @@ int run_with(Lock& lock, const options& chosen, supervisor& command, const std::
         command.tell(
             {.valid_until = lock.valid_until(), .lost = lock.lost(), .fence = chosen.permits == 0 ? lock.fence() : 0});
     } while (!command.ends_within(pause));
-    const int code = command.wait();
-    if (code != exit_code::lock_lost || lock.remaining() > chosen.ttl / 4) { // the command may use that code too
-        release(lock, chosen);
+    if (command.has_given_up()) {
+        lock.unlock(); // now, because the supervisor may not end for as long as stderr blocks
+        return command.wait();
     }
+    const int code = command.wait();
+    release(lock, chosen);
     return code;
 }
 
@@ -129,7 +145,14 @@ int hold(const options& chosen) {
                                         .owner = host_and_process(),
                                         .min_hold = chosen.min_hold,
                                         .watchdog = &watchdog};
-    const auto run = [&](auto lock) { return run_with(lock, chosen, command, signals.stop_token()); };
+    const auto run = [&](auto lock) {
+        try {
+            return run_with(lock, chosen, command, signals.stop_token());
+        } catch (const std::system_error&) {
+            undo_attempts(redis, chosen, signals.stop_token());
+            throw;
+        }
+    };
     return chosen.shared        ? run(reader<distlock::pool<>>{redis, chosen.key, wanted})
            : chosen.permits > 0 ? run(distlock::semaphore{redis, chosen.key, chosen.permits, wanted})
                                 : run(distlock::redis_lock{redis, chosen.key, wanted});

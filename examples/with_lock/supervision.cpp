@@ -46,15 +46,13 @@ int supervision::run() {
         return exit_code::signalled + signal;
     }
     if (const auto* const reason = reason_to_end()) { // suspended at the wrong moment
-        complain(chosen_, std::string{reason} + ", so the command is not run");
-        return exit_code::lock_lost;
+        return give_up(std::string{reason} + ", so the command is not run");
     }
     command_ = start(chosen_.command, {.key = chosen_.key, .fence = lease_.fence}, blocked_);
     while (!has_ended()) {
         if (const auto* const reason = reason_to_end()) {
-            end_all(); // first, because writing to stderr blocks if nobody reads it
-            complain(chosen_, std::string{reason} + ", so the command is ended");
-            return exit_code::lock_lost;
+            end_all();
+            return give_up(std::string{reason} + ", so the command is ended");
         }
         wait_for_news();
     }
@@ -63,6 +61,12 @@ int supervision::run() {
         return exit_code::signalled + WTERMSIG(status_);
     }
     return WEXITSTATUS(status_);
+}
+
+int supervision::give_up(const std::string& why) const {
+    send(socket_, "!", 1, MSG_NOSIGNAL);
+    complain(chosen_, why); // last, because writing to stderr blocks if nobody reads it
+    return exit_code::lock_lost;
 }
 
 void supervision::receive() {

@@ -9,6 +9,7 @@
 #include <sys/types.h>
 
 #include <csignal>
+#include <string>
 
 namespace with_lock {
 
@@ -26,6 +27,7 @@ private:
     using time_point = distlock::lease_clock::time_point;
     using duration = distlock::lease_clock::duration;
 
+    int give_up(const std::string& why) const;
     void receive();
     int signal_before_start() const;
     bool has_ended();

@@ -72,6 +72,12 @@ bool supervisor::ends_within(std::chrono::milliseconds time) const {
     return poll(&end, 1, static_cast<int>(time.count())) > 0;
 }
 
+bool supervisor::has_given_up() const {
+    char sign = 0;
+    const auto read = [&] { return recv(socket_, &sign, 1, MSG_DONTWAIT) == 1; };
+    return read() || read(); // if it has left a message of ours unread, ECONNRESET comes first
+}
+
 int supervisor::wait() {
     int status = 0;
     waitpid(process_, &status, 0);

@@ -25,6 +25,8 @@ public:
     void tell(const message& news) const;
     /// Waits for its end; false when the time is over.
     bool ends_within(std::chrono::milliseconds time) const;
+    /// After ends_within(): true if it has ended the command because the lock was lost, or nearly so.
+    bool has_given_up() const;
     /// Waits for its end. Returns the exit code: the command's or one of ours.
     int wait();
 

@@ -263,6 +263,14 @@ full_stderr)
         eventually gone "$(<"$folder/child")"
         kill -KILL "$pid" "$(<"$folder/supervisor")" 2>"$folder/kill" || true
     done
+    # Nor is the lock renewed after that.
+    start --ttl 4s job -- sh -c "echo \$PPID >'$folder/supervisor'; echo \$\$ >'$folder/command'; exec sleep 100" 8<&-
+    eventually there command
+    kill -STOP "$server"
+    eventually gone "$(<"$folder/command")"
+    kill -CONT "$server"
+    eventually lock_is_free
+    kill -KILL "$pid" "$(<"$folder/supervisor")"
     ;;
 blip)
     # The server refuses the first few attempts to release the lock.
