@@ -51,6 +51,7 @@ struct distlock_mutex {
 
     virtual bool lock(double seconds) = 0;
     virtual void unlock() = 0;
+    virtual bool release() = 0;
     virtual lease_clock::duration remaining() = 0;
     virtual std::uint64_t fence() = 0;
 };
@@ -113,6 +114,7 @@ public:
         return true;
     }
     void unlock() override { here_.get().shared.unlock(); }
+    bool release() override { return here_.get().shared.release() == release_outcome::released; }
     lease_clock::duration remaining() override {
         const auto& its = here_.get().shared;
         return its.owns_lock() ? its.remaining() : lease_clock::duration::zero();
@@ -349,6 +351,10 @@ int distlock_lock(distlock_mutex* mutex, double seconds, distlock_failure* why) 
 void distlock_unlock(distlock_mutex* mutex) noexcept {
     distlock_failure ignored;
     guarded(ignored, [mutex] { mutex->unlock(); });
+}
+int distlock_release(distlock_mutex* mutex) noexcept {
+    distlock_failure ignored;
+    return guarded(ignored, [mutex] { return mutex->release() ? 1 : 0; });
 }
 std::int64_t distlock_remaining_ns(distlock_mutex* mutex) noexcept {
     distlock_failure ignored;

@@ -47,6 +47,7 @@ distlock_mutex* distlock_make(const distlock_server* server, const char* key, st
 void distlock_free(distlock_mutex* mutex) noexcept;
 int distlock_lock(distlock_mutex* mutex, double seconds, distlock_failure* why) noexcept; // 0 s: tries once
 void distlock_unlock(distlock_mutex* mutex) noexcept;
+int distlock_release(distlock_mutex* mutex) noexcept;
 std::int64_t distlock_remaining_ns(distlock_mutex* mutex) noexcept;
 std::uint64_t distlock_fence(distlock_mutex* mutex, distlock_failure* why) noexcept;
 }
@@ -163,6 +164,9 @@ public:
 
     /// Unlocks the mutex. Does not wait for the server, and never throws. Does nothing if this thread does not own the mutex.
     void unlock() noexcept { distlock_unlock(made_); }
+    /// The same, but waits for the server's answer: one round trip. Returns true if it confirms that we had the mutex until now and that it is
+    /// free. Returns false if the lease was lost, if there is no answer, or if this thread has not locked the mutex.
+    bool release() noexcept { return distlock_release(made_) != 0; }
 
     /// Returns true if this thread owns the mutex and its lease is valid. No I/O.
     bool owns_lock() const noexcept { return remaining() > std::chrono::nanoseconds::zero(); }

@@ -95,5 +95,18 @@ TEST(MutexEnd, is_soon_even_if_a_server_that_hangs_takes_no_more_releases) {
         << "0.1 s, and what a busy machine needs; a command time-out would be longer";
 }
 
+TEST(MutexRelease, says_whether_the_mutex_was_ours_until_then) {
+    const redis_server there;
+    server redis{there.url_unix()};
+    mutex orders{redis, "orders"};
+    EXPECT_FALSE(orders.release());
+    orders.lock();
+    there.connect_admin().command({"DEL", "orders"});
+    EXPECT_FALSE(orders.release());
+    orders.lock();
+    EXPECT_TRUE(orders.release());
+    EXPECT_TRUE(there.connect_admin().command({"EXISTS", "orders"}).is_integer(0));
+}
+
 } // namespace
 } // namespace distlock::test
