@@ -61,6 +61,12 @@ public:
         : port_{port} {}
 
     reply execute(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
+        // A connection can die silently, so give up early enough for the lock to try a new one.
+        return await(argv, std::min(deadline, lease_clock::now() + std::chrono::seconds{1}), ec);
+    }
+
+    /// Optional: the same for a command that blocks at the server.
+    reply await(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
         bool fine = context_ || connect(deadline);
         ec = fine ? errc::unknown_outcome : errc::unreachable; // until an answer comes
         std::vector<const char*> words;
@@ -86,6 +92,9 @@ public:
         ec.clear();
         return converted(*std::unique_ptr<redisReply, freed>{static_cast<redisReply*>(answer)});
     }
+
+    /// Optional: lets a lock leave a server that has become a replica.
+    void drop() { context_.reset(); }
 
 private:
     bool connect(lease_clock::time_point deadline) {

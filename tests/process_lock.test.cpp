@@ -34,7 +34,8 @@ public:
         ++acquired;
         asked_at = lease_clock::now();
         left_alone = asked_at - released_at;
-        ec = stop.stop_requested() ? make_error_code(errc::cancelled) : failure;
+        meanwhile();
+        ec = stop.stop_requested() && !failure ? make_error_code(errc::cancelled) : failure;
         left = ec ? 0ns : lease;
     }
     bool try_lock(std::error_code& ec) {
@@ -78,7 +79,7 @@ public:
 
     lease_clock::duration lease = 10s;
     std::error_code failure;
-    std::function<void()> meanwhile = [] {}; // runs during try_lock()
+    std::function<void()> meanwhile = [] {}; // runs during each attempt
     bool busy = false;
     lease_clock::duration left{0};
     lease_clock::duration waited{0};
@@ -211,6 +212,55 @@ TEST_F(ProcessLock, the_turn_ends_with_a_failure_and_the_queue_goes_on) {
     lock.failure = {};
     EXPECT_TRUE(it.try_lock()) << "nobody has the turn";
     it.unlock();
+}
+
+TEST_F(ProcessLock, after_a_thread_has_given_up_the_next_is_one_with_time_left) {
+    struct frozen_clock : counting_clock {
+        static time_point now() noexcept { return time_point::max() - 24h; }
+    };
+    process_lock<fake_lock, frozen_clock> shared{lock};
+    std::vector<std::jthread> others;
+    lock.busy = true;
+    lock.meanwhile = [&] {
+        for (int i = 0; i < 2 && lock.acquired == 1; ++i) {
+            const int before = counting_clock::waits;
+            others.emplace_back([&, i] {
+                const std::unique_lock guard{shared, i == 0 ? 10ms : 5s};
+                order.push_back(i);
+            });
+            EXPECT_TRUE(eventually([&] { return counting_clock::waits > before; }));
+        }
+        lock.busy = lock.acquired == 1;
+    };
+    EXPECT_FALSE(shared.try_lock_for(1ms));
+    others.clear();
+    EXPECT_EQ(order, (std::vector{1, 0}));
+}
+
+TEST_F(ProcessLock, a_thread_does_not_fail_with_one_that_was_cancelled_or_after_the_server_is_back) {
+    for (const bool is_cancelled : {true, false}) {
+        shared_lock_type shared{lock, {.pass_limit = 0}};
+        std::stop_source stop;
+        std::vector<std::jthread> others;
+        const auto queue = [&](auto call) {
+            const int before = counting_clock::waits;
+            others.emplace_back([&, call] {
+                EXPECT_NO_THROW(call());
+                shared.unlock();
+            });
+            EXPECT_TRUE(eventually([&] { return counting_clock::waits > before; }));
+        };
+        lock.acquired = 0;
+        lock.meanwhile = [&] {
+            lock.failure = {};
+            if (lock.acquired == 1) {
+                lock.failure = errc::unknown_outcome;
+                is_cancelled ? void(stop.request_stop()) : queue([&] { EXPECT_TRUE(shared.try_lock_for(1h)); });
+                queue([&] { shared.lock(); });
+            }
+        };
+        EXPECT_THROW(shared.lock(stop.get_token()), std::system_error);
+    }
 }
 
 TEST_F(ProcessLock, try_lock_is_false_while_another_thread_has_it) {

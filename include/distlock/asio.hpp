@@ -257,6 +257,11 @@ public:
 private:
     template <class... What>
     static auto make(basic_asio_pool<connection>& over, bool is_shared, lock_options options, What... what) {
+        if (options.watchdog != nullptr && options.watchdog->is_on_event_loop() &&
+            options.watchdog != over.watchdog()) {
+            throw std::system_error{errc::invalid_argument,
+                                    "the watchdog belongs to another asio_pool: use that of the lock's own"};
+        }
         return detail::make_on<state>(over.server_->on, over.server_, is_shared, std::move(options),
                                       std::move(what)...);
     }
@@ -269,18 +274,28 @@ private:
         return limit;
     }
 
-    /// `what` returns the operation's work. It is called when the operation starts, which may be later than this call (`deferred`).
+    /// Starts an operation, which may be later than its call (`deferred`). Tokens such as asio::cancel_after need its executor.
+    template <class What, class... Results>
+    struct initiation {
+        using executor_type = basic_asio_lock::executor_type;
+        executor_type get_executor() const noexcept { return its->server->on->executor(); }
+
+        template <class Handler>
+        void operator()(Handler handler) const {
+            const auto op =
+                std::make_shared<detail::handled_operation<Handler, Results...>>(its->server->on, std::move(handler));
+            op->hear_cancellations();
+            work::begin(its, typename work::template started<Results...>{op},
+                        typename work::template body<Results...>{what()});
+        }
+
+        std::shared_ptr<state> its;
+        What what; // returns the operation's work
+    };
     template <class... Results, class Token, class What>
     auto initiate(Token&& token, What what) {
         return detail::net::async_initiate<Token, void(detail::net_error, Results...)>(
-            [its = its_, what = std::move(what)](auto handler) {
-                const auto op = std::make_shared<detail::handled_operation<decltype(handler), Results...>>(
-                    its->server->on, std::move(handler));
-                op->hear_cancellations();
-                work::begin(its, typename work::template started<Results...>{op},
-                            typename work::template body<Results...>{what()});
-            },
-            token);
+            initiation<What, Results...>{its_, std::move(what)}, token);
     }
     std::shared_ptr<state> its_;
 };

@@ -216,6 +216,11 @@ static_assert(threading_clock<lease_clock>);
 
 namespace detail {
 
+template <class C>
+inline constexpr bool is_event_loop = requires {
+    C::is_event_loop;
+};
+
 template <threading_clock C>
 auto calling_thread() noexcept {
     if constexpr (requires { C::this_thread(); }) {

@@ -20,14 +20,17 @@ namespace distlock {
 /// - Send the words of `argv` with their lengths: keys and tokens may contain any octet.
 /// - Clear `ec` on success. If the exchange fails, set it to `errc::unreachable` when no byte of the command was written, so it was
 ///   NOT carried out, or to `errc::unknown_outcome` when it MAY have been. An error reply of the server is a reply, not an `ec`.
-/// - Return by `deadline`, whatever the server does. A shorter time-out of your own is fine.
+/// - Return by `deadline`, whatever the server does. Also have a time-out of your own, of about a second: otherwise a connection that
+///   has died silently holds up each call, even unlock(), for lock_options::give_up_after.
 /// - After setting `ec`, reconnect before the next command (with AUTH and SELECT), so that a late reply is never taken for its answer.
+///   Also have the server close the old connection (CLIENT KILL). Otherwise an attempt that was delayed there can arrive after its undoing, and keep a
+///   free lock taken for its ttl.
 /// - Only one thread at a time uses it.
 ///
 /// Optional members:
 /// - `std::string_view address() const`: where the server is, for error messages.
 /// - `std::string_view last_error() const`: the reason for the last `ec`, for error messages. No secrets.
-/// - `void drop()`: closes the stream; the next command reconnects.
+/// - `void drop()`: closes the stream; the next command reconnects. Without this member, locks stay with a server that has become a replica.
 /// - `reply await(argv, deadline, ec)`: as `execute`, for a command that blocks at the server, but without a shorter time-out of
 ///   your own. Without this member a waiting lock has to ask again whenever `execute` gives up, and from then on asks more often.
 /// - `reply await(argv, deadline, const std::stop_token&, ec)`: the same, but also returns when a stop is requested.
@@ -54,7 +57,8 @@ concept connection = requires(C& c, std::span<const std::string_view> argv, leas
 /// or over a new one after the old one was closed. Commands that do not depend on each other in this way may use different streams.
 ///
 /// Optional: `std::uint64_t sent() const` and `received() const`, running totals of commands sent and of replies
-/// received or lost. They let several locks share one connection.
+/// received or lost. Without them, each lock object needs a connection that nobody else uses, and lock() first waits for the reply to
+/// the last unlock().
 template <class C>
 concept pipelined_connection = connection<C> &&
     requires(C& c, std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {

@@ -39,7 +39,7 @@ struct lock_options {
     std::chrono::milliseconds replica_timeout = std::chrono::milliseconds{100};
     /// lock() fails when the server has given no useful answer for this long. `unlimited`: it keeps trying.
     std::chrono::milliseconds give_up_after = std::chrono::seconds{10};
-    /// Is notified of what happens to the lock (observer.hpp). It must outlive the lock, and for an asio_lock the pool. Null: no notifications.
+    /// Is notified of what happens to the lock (observer.hpp). It must outlive the lock, and for an asio_lock the io_context. Null: no notifications.
     observer* observe = nullptr;
 };
 

@@ -11,7 +11,7 @@
 namespace distlock {
 
 /// Is notified of what happens to a lock, for logs and metrics. Derive from it, override what you need, and put its address into
-/// lock_options::observe. It must outlive the locks that name it.
+/// lock_options::observe. It must outlive the locks that name it, and for an asio_lock the io_context.
 ///
 /// Members are called on the thread that uses the lock; `renewed`, `endangered` and `lost` also on the watchdog's thread. No internal
 /// lock is held during a call. Exceptions are ignored. Do not destroy the lock from here. (exit() does that to a static lock.)

@@ -47,7 +47,8 @@ struct pass_options {
 ///
 /// In an outage, when lock() gives up in one thread, it also fails in the threads that have been waiting for this lock meanwhile.
 ///
-/// The threads have one place in the server's line together. A thread that gives up leaves it to the next one.
+/// The threads have one place in the server's line together. A thread that gives up leaves it to the next one that has a second left, or
+/// else to the one with most time. An observer is told how long they have waited together.
 ///
 /// A running thread may take the free lock before a thread that has waited for less than 2 ms. Otherwise it is first come, first
 /// served. Every thread that gets the lock has at least half of the lease left (see pass_options::need); if less is left, the lease is
@@ -241,7 +242,7 @@ private:
         }
         end_of_turn unless_acquired{*this};
         const bool has_patience = limit.waits && !limit.deadline;
-        if (has_patience && outages != outages_.count()) {
+        if (has_patience && outages_.has_given_up_since(outages)) {
             return fail_like_others(outages_.error(), ec, why);
         }
         lock_.unlock(); // nothing happens when the lock is not held
@@ -259,8 +260,11 @@ private:
         }
         const bool acquired = detail::acquire(lock_, limit, stop, ec, why);
         gave_up_at_ = acquired ? time_point::min() : Clock::now();
-        outages_.note(asked, has_patience, ec, ec ? detail::reason_of(lock_, ec) : std::string{});
+        if (!ec || !stop.stop_requested()) { // a call that is cut short says nothing about the server
+            outages_.note(asked, has_patience, ec, ec ? detail::reason_of(lock_, ec) : std::string{});
+        }
         if (!acquired) {
+            turn_.prefer_patient();
             return false;
         }
         unless_acquired.is_due = false;

@@ -34,6 +34,9 @@ namespace distlock {
 /// theirs; for a redlock, to the same masters: `watchdog<quorum<hiredis_connection>>`. Callbacks run on its thread
 /// and delay the renewals behind them, so keep them short.
 ///
+/// The connection has to reconnect by itself, which a hiredis_ref does not. Over one without `send` (connection.hpp), each renewal takes a round trip
+/// of its own, and all of them have to fit into a third of the ttl.
+///
 /// In a forked child the first lock starts a new thread with a connection of its own, if the transport has
 /// `another()` (connection.hpp). Otherwise locking fails with errc::invalid_argument.
 template <connection Conn, threading_clock Clock = lease_clock>
@@ -73,6 +76,8 @@ public:
     std::unique_ptr<renewal_registration> make_registration(const detail::watched_lease& lease) override {
         return std::make_unique<registration>(*this, lease);
     }
+    /// Used by the locks.
+    bool is_on_event_loop() const noexcept override { return detail::is_event_loop<Clock>; }
     /// Used by a renewer of your own that passes its leases to this watchdog.
     /// @{
     void add(renewable& lease) override { lease.start_with(*this); }
@@ -129,6 +134,11 @@ private:
             with_.core_of_this_process().rounds.add(renewal_);
         }
         void stop() override { remove(false); }
+        void look_after_undo() override {
+            if constexpr (detail::exchange<Conn>::settles_releases) {
+                with_.core_of_this_process().rounds.look_after_undo(renewal_.lease);
+            }
+        }
 
     private:
         void remove(bool forgets) {

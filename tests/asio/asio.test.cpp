@@ -555,6 +555,50 @@ TEST_F(asio_test, RunsWorkWhileItHoldsTheLock) {
     expect_no_keys();
 }
 
+TEST_F(asio_test, CancelsWorkOnItsOwnStrand) {
+    asio_lock lock{redis, "k", {.ttl = 300ms}};
+    const auto strand = asio::make_strand(io);
+    asio::steady_timer timer{strand, 1h};
+    bool is_on_strand = false;
+    const auto work = [&]() -> task {
+        (co_await asio::this_coro::cancellation_state).slot().assign([&](asio::cancellation_type) {
+            is_on_strand = strand.running_in_this_thread();
+            timer.cancel();
+        });
+        co_await timer.async_wait(asio::bind_cancellation_slot(cancellation.slot(), asio::use_awaitable));
+    };
+    asio::co_spawn(strand, while_held(lock, work()),
+                   [](const std::exception_ptr& /*error*/, bool held) { EXPECT_FALSE(held); });
+    run();
+    EXPECT_TRUE(is_on_strand);
+}
+
+TEST_F(asio_test, StartsNoWorkIfTheLeaseIsOverAlready) {
+    asio_lock lock{redis, "k", {.ttl = 300ms}};
+    bool has_begun = false;
+    const auto work = [&]() -> task {
+        has_begun = true;
+        co_return;
+    };
+    asio::co_spawn(late_io, while_held(lock, work()),
+                   [](const std::exception_ptr& /*error*/, bool held) { EXPECT_FALSE(held); });
+    late_io.poll();
+    run();
+    lease_clock::sleep_until(lock.valid_until());
+    late_io.poll();
+    run();
+    run_late();
+    EXPECT_FALSE(has_begun);
+}
+
+TEST_F(asio_test, APoolsWatchdogIsOnlyForItsOwnLocks) {
+    const lock_options how{.watchdog = redis.watchdog()};
+    hiredis_connection blocking{server().url_unix()};
+    EXPECT_THROW((redis_lock{blocking, "k", how}), std::system_error);
+    asio_pool other{io, server().url_unix()};
+    EXPECT_THROW((asio_lock{other, "k", how}), std::system_error);
+}
+
 TEST_F(asio_test, WorkThatStoodStillUntilItsLeaseWasOverIsNoSuccess) {
     asio_lock lock{redis, "k", {.ttl = 300ms, .watchdog = redis.watchdog()}};
     const auto work = [&]() -> task {

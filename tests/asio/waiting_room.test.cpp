@@ -42,25 +42,29 @@ class WaitingRoom : public testing::Test {
 protected:
     using room = waiting_room<job_queue>;
 
-    /// Lets somebody wait whose name is noted in `asked` when he asks the server. `meets`: what he does then.
+    /// Lets somebody wait whose name is noted in `asked` when it asks the server, or behind a '!' when it fails with another. `meets`: what it does then.
     void enter(
         const std::string& name, std::optional<lease_clock::duration> patience, std::function<void()> meets = [] {}) {
         const auto who = std::make_shared<room::waiter>();
         who->question = "k";
-        who->ask = [this, name, meets = std::move(meets)](const room::waiter&, const failure*) {
-            asked += name;
+        who->ask = [this, name, meets = std::move(meets)](const room::waiter&, const failure* others) {
+            asked += others != nullptr ? '!' + name : name;
             meets();
-            return failure{};
+            return std::exchange(result, {});
         };
         if (patience) {
             who->deadline = loop.now() + *patience;
         }
-        all.enter(who, {});
+        who->gives_up_after = gives_up_after;
+        all.enter(who, std::exchange(stop, {}));
     }
 
     job_queue loop;
     room all{loop};
     std::string asked;
+    failure result;       // of the next one that asks
+    std::stop_token stop; // of the next one that enters
+    std::chrono::milliseconds gives_up_after = 10s;
 };
 
 TEST_F(WaitingRoom, is_left_in_order) {
@@ -95,6 +99,28 @@ TEST_F(WaitingRoom, those_that_have_enough_time_keep_their_order) {
     });
     loop.run();
     EXPECT_EQ(asked, "abcd");
+}
+
+TEST_F(WaitingRoom, only_untimed_waits_give_up_together_and_not_with_one_that_was_cancelled) {
+    const auto after_a_failure = [&](bool is_cancelled) {
+        std::stop_source cancel;
+        stop = cancel.get_token();
+        enter("a", std::nullopt, [&] {
+            enter("b", 1min);
+            enter("c", std::nullopt);
+            loop.time += 10s;
+            result.ec = errc::unknown_outcome;
+            if (is_cancelled) {
+                cancel.request_stop();
+            }
+        });
+        loop.run();
+        return std::exchange(asked, {});
+    };
+    EXPECT_EQ(after_a_failure(false), "a!cb");
+    EXPECT_EQ(after_a_failure(true), "abc");
+    gives_up_after = std::chrono::milliseconds::max();
+    EXPECT_EQ(after_a_failure(false), "abc");
 }
 
 } // namespace

@@ -120,9 +120,18 @@ TEST_F(Ballot, does_not_wait_if_its_patience_has_ended_since_it_last_looked) {
     EXPECT_EQ(manual_clock::elapsed(), patience + 1ms);
 }
 
+TEST_F(Ballot, a_split_vote_waits_only_once_for_a_master_that_does_not_connect) {
+    c.connects_in(1h);
+    for (const bool waits : {true, false}) {
+        a.answers(ok);
+        b.answers(reply::nil());
+        EXPECT_EQ(time_for(acquire) > 0ms, waits);
+    }
+}
+
 TEST_F(Ballot, waits_for_a_connection_that_can_save_an_extension) {
     a.answers(done);
-    b.answers(not_ours);
+    b.answers(not_ours).answers(done).answers(done);
     c.answers(done, 10ms).connects_in(500ms);
     EXPECT_EQ(time_for(extension), 510ms);
     EXPECT_EQ(answer, done);

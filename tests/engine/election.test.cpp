@@ -253,13 +253,19 @@ TEST_F(Election, still_rises_in_rank_after_it_was_paused_during_a_grant) {
     EXPECT_EQ(masters.ranks.back(), 4096);
 }
 
-TEST_F(Election, keeps_its_place_for_more_than_a_second_only_if_it_asks_that_seldom_again_and_again) {
+TEST_F(Election, keeps_its_place_for_a_second_at_most_however_seldom_it_asks) {
     elected_lock slow{masters, {}, 3200ms};
-    masters.plan = {busy, busy, busy, granted, done};
+    masters.plan = {busy, busy, granted, done};
     slow.lock();
-    EXPECT_EQ(masters.log,
-              (lines{first_question, "acquire for 1000, rank 3200 for 1000", "acquire for 2200, rank 6400 for 2200",
-                     "acquire for 3400, rank 9600 for 3400", confirmation}));
+    EXPECT_EQ(masters.log, (lines{first_question, "acquire for 1000, rank 3200 for 1000",
+                                  "acquire for 1000, rank 6400 for 1000", confirmation}));
+}
+
+TEST_F(Election, keeps_no_place_while_it_reaches_no_quorum) {
+    masters.plan = {busy, silence, done, busy, granted, done};
+    lock.lock();
+    EXPECT_EQ(masters.log.at(2), "give back, rank -1 for 250");
+    EXPECT_EQ(masters.ranks, (std::vector{-1, 48, -1, 96}));
 }
 
 TEST_F(Election, does_not_count_a_pause_as_time_without_an_answer) {

@@ -275,5 +275,43 @@ TEST_F(CarelessExchange, the_transport_has_the_stop_token_only_while_it_is_stopp
     EXPECT_EQ(conn.stop, nullptr);
 }
 
+TEST_F(Exchange, without_counters_the_reply_to_another_locks_release_is_no_grant) {
+    struct in_order : uncounted {
+        reply execute(std::span<const std::string_view>, lease_clock::time_point, std::error_code&) {
+            replies.clear();
+            return next;
+        }
+        reply next = reply::integer(7);
+    } conn;
+    plain_lock<in_order> a{conn, "a", {.fenced = true}};
+    a.lock();
+    a.unlock();
+    conn.next = reply::nil();
+    conn.replies = {yes(), yes(), reply::nil()};
+    EXPECT_FALSE(a.try_lock());
+}
+
+TEST_F(Exchange, a_lock_learns_the_distance_over_any_transport_and_undoes_an_attempt_in_one_round_trip) {
+    scripted_connection far;
+    blocking_lock lock{far, "k", {.ttl = 10s}};
+    far.expect(set(any())).answers(reply::nil()).after(150ms);
+    far.expect(ask()).answers(held_for(60'000));
+    EXPECT_FALSE(lock.try_lock());
+    far.expect(set(capture(token))).after(20ms).fails(errc::unknown_outcome).meanwhile([&] {
+        EXPECT_EQ(lock.unanswered_since(), manual_clock::start() + 300ms) << "no answer is due before";
+    });
+    far.expect(by_text(protocol::exclusive::release_script, same_as(token))).answers(yes());
+    EXPECT_FALSE(lock.try_lock_for(10ms, ec));
+    EXPECT_EQ(far.calls().back().deadline, manual_clock::now() + 300ms);
+}
+
+TEST_F(Exchange, a_destructor_gives_its_release_a_second_if_the_transport_has_to_wait_for_the_reply) {
+    scripted_connection plain;
+    plain.expect(set(capture(token)));
+    plain.expect(del(same_as(token))).answers(yes());
+    blocking_lock{plain, "k", {.ttl = 10s}}.lock();
+    EXPECT_EQ(plain.calls().back().deadline, manual_clock::now() + 1s);
+}
+
 } // namespace
 } // namespace distlock::test

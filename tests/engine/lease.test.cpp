@@ -213,7 +213,7 @@ TEST_F(BareLease, a_whole_lock_still_works_in_its_last_notice_and_leaves_no_key)
             blocking, "k", {.ttl = 10s, .observe = &owner}, mortal_policy{retry::sleep{1ms}, life}};
         for (int i = 0; i < 2; ++i) {
             blocking.expect_any("SET");
-            blocking.expect_any("EVALSHA").answers(yes());
+            blocking.expect_any(i == 0 ? "EVALSHA" : "EVAL").answers(yes());
         }
         dying.lock();
         owner.once = [&] {

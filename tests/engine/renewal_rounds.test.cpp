@@ -204,6 +204,38 @@ TEST_F(RenewalRounds, wait_for_a_reply_for_half_of_what_is_left_of_the_lease) {
     EXPECT_EQ(server.limits, times{1968 / 2});
 }
 
+TEST_F(RenewalRounds, wait_longer_while_the_server_is_slow) {
+    server.delays["a"] = 1200ms;
+    add("a");
+    run_until(15s);
+    server.delays["a"] = 0ms;
+    run_until(35s);
+    EXPECT_EQ(server.limits, (times{1000, 2000, 2400, 1000}));
+}
+
+TEST_F(RenewalRounds, end_a_long_wait_for_a_new_lease_that_is_due_much_earlier) {
+    server.delays["a"] = hangs;
+    add("a");
+    run_until(15s); // the third try, which has four seconds
+    add("b", {.ttl = 1500ms});
+    run_until(16s);
+    EXPECT_EQ(std::ranges::count(server.renewals, "b at 15500"), 1);
+}
+
+TEST_F(RenewalRounds, do_not_warn_if_the_reply_comes_before_the_danger_zone) {
+    server.delays["a"] = 200ms;
+    add("a", {.ttl = 3s, .danger_zone = 1700ms, .observe = &owner});
+    run_until(1900ms);
+    EXPECT_EQ(owner.notes, strings{"renewed at 1200"});
+}
+
+TEST_F(RenewalRounds, settle_the_undoing_of_an_attempt_for_a_ttl) {
+    const scheduled_lease failed{"a", manual_clock::start() - 1h, {.ttl = 1200ms}};
+    rounds.look_after_undo(failed.renewal.lease);
+    run_until(1min);
+    EXPECT_EQ(server.settlings, (times{500, 1000, 1500}));
+}
+
 TEST_F(RenewalRounds, do_not_wait_for_a_reply_beyond_the_notice_of_another_lease) {
     server.delays["a"] = hangs;
     add("a");

@@ -37,6 +37,22 @@ TEST_F(ReplicaCount, that_is_too_small_gives_the_lock_back) {
     }
 }
 
+// Two clients find the lock busy while the other one waits for the replicas.
+TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_in_between) {
+    for (int i = 0; i < 3; ++i) {
+        redis.expect(set(any())).answers(reply::nil()).after(6s);
+        redis.expect(wait()).answers(reply::integer(0));
+        if (i < 2) {
+            redis.expect(ask()).answers(held_for(60'000));
+        }
+        redis.expect(set(any()));
+        redis.expect(wait()).answers(reply::integer(0));
+        redis.expect(del(any())).answers(yes());
+    }
+    lock.lock(ec);
+    EXPECT_EQ(ec, errc::not_replicated);
+}
+
 TEST_F(ReplicaCount, does_not_matter_for_a_busy_lock) {
     redis.expect(set(any())).answers(reply::nil());
     redis.expect(wait()).answers(reply::integer(0));

@@ -283,22 +283,22 @@ TEST_F(Voter, restores_a_lost_key_and_then_extends_it_in_each_round) {
     }
 }
 
-TEST_F(Voter, tries_only_once_to_restore_a_key) {
-    ask(extension, no_key);
-    voter.restore(extension);
-    master.answers(no_key);
-    voter.go_on(extension);
-    EXPECT_FALSE(voter.restore(extension));
-    EXPECT_EQ(master.sent(), 2U);
+TEST_F(Voter, tries_four_times_to_restore_a_key_that_waiters_take_and_give_back) {
+    ask(extension, not_ours);
+    while (master.sent() < 10 && voter.restore(extension)) {
+        master.answers(no_key);
+        voter.go_on(extension);
+    }
+    EXPECT_EQ(master.sent(), 1U + 4U);
 }
 
 TEST_F(Voter, restores_only_a_key_that_is_missing_in_this_round) {
     ask(extension, no_key);
-    for (const auto& answer : std::vector<std::optional<reply>>{std::nullopt, done, not_ours}) {
+    for (const auto& answer : std::vector<std::optional<reply>>{std::nullopt, done}) {
         ask(extension, answer);
         EXPECT_FALSE(voter.restore(extension));
     }
-    EXPECT_EQ(master.sent(), 4U);
+    EXPECT_EQ(master.sent(), 3U);
 }
 
 TEST_F(Voter, stops_restoring_when_the_master_is_late) {

@@ -895,5 +895,18 @@ TEST(Quorum, needs_as_many_different_masters_as_have_to_agree) {
     EXPECT_THROW((masters_of{{one, one}}), std::system_error);
 }
 
+TEST(RedlockRights, leaves_no_key_if_it_may_not_read_the_time_for_its_fencing_number) {
+    fleet servers{3};
+    for (std::size_t i = 0; i < servers.size(); ++i) {
+        servers.at(i).command({"ACL", "SETUSER", "default", "-time"});
+    }
+    masters_of masters{servers.urls(), patient};
+    redlock lock{masters, "k", {.fenced = true}};
+    std::error_code ec;
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_TRUE(servers.at(0).command({"EXISTS", "k"}).is_integer(0));
+}
+
 } // namespace
 } // namespace distlock::test

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
 
 #include <algorithm>
@@ -43,6 +44,7 @@ public:
         std::optional<time_point> deadline;       ///< then it asks the server once more itself
 
         std::optional<time_point> since{}; ///< when it began to wait here
+        std::stop_token stop{};
         std::optional<std::stop_callback<std::function<void()>>> on_stop{};
         typename Loop::alarm alarm{};
     };
@@ -52,6 +54,7 @@ public:
 
     /// Calls the waiter's `ask` when it is its turn, or earlier if its deadline passes or a stop is requested.
     void enter(const std::shared_ptr<waiter>& who, const std::stop_token& stop) {
+        who->stop = stop;
         const auto [at, is_first] = lines_.try_emplace(std::string{who->question});
         if (is_first) {
             ask(*who);
@@ -78,24 +81,25 @@ private:
         const auto met = who.ask(who, nullptr);
         const auto at = lines_.find(question);
         auto& others = at->second;
-        // When the server is unreachable, all that have waited long enough give up together, and not one after the other.
-        const bool has_given_up = !who.deadline && (met.ec == errc::unreachable || met.ec == errc::unknown_outcome ||
-                                                    met.ec == errc::refused);
-        while (has_given_up && !others.empty() &&
-               on_.now() - *others.front()->since >= others.front()->gives_up_after) {
-            const auto next = take(others, others.begin());
+        // When the server is unreachable, all that have waited long enough give up together, and not one after the other. Timed waits go on
+        // until their deadlines.
+        const bool has_given_up =
+            !who.deadline && !who.stop.stop_requested() &&
+            (met.ec == errc::unreachable || met.ec == errc::unknown_outcome || met.ec == errc::refused);
+        const auto is_due = [this](const auto& each) {
+            return !each->deadline &&
+                   std::chrono::floor<std::chrono::milliseconds>(on_.now() - *each->since) >= each->gives_up_after;
+        };
+        while (has_given_up && std::ranges::any_of(others, is_due)) {
+            const auto next = take(others, std::ranges::find_if(others, is_due));
             next->ask(*next, &met);
         }
         if (others.empty()) {
             lines_.erase(at);
             return;
         }
-        // First come, first served. But after a waiter that has failed or run out of time, the next is the first one with a second left, or else the
-        // one with most time. Otherwise, with many short waits, each would be called too late.
         const bool was_late = met.ec || (who.deadline && on_.now() >= *who.deadline);
-        const auto enough = on_.now() + std::chrono::seconds{1};
-        const auto limit = [enough](const auto& each) { return std::min(each->deadline.value_or(enough), enough); };
-        const auto next = take(others, was_late ? std::ranges::max_element(others, {}, limit) : others.begin());
+        const auto next = take(others, was_late ? first_with_time(others, on_.now()) : others.begin());
         on_.start([this, next] { ask(*next); }, true);
     }
     /// Called when a waiter is cancelled or its deadline has passed.

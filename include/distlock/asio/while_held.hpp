@@ -39,11 +39,17 @@ struct when_done_or_lost {
 ///
 /// Returns true when `work` is done. If the lease is lost, cancels `work`, waits for its end and returns false; lock.lost() says why. Give the lock a
 /// watchdog, which renews the lease. Throws what async_lock() and `work` throw. The lock has to live until this ends.
+///
+/// If several threads run the io_context, call this on a strand: Asio cannot cancel work that is running in another thread.
 template <class AsioLock>
     requires requires(AsioLock& lock) { lock.async_lost(detail::net::use_awaitable); }
 detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<void> work) {
     namespace net = detail::net;
     co_await lock.async_lock(net::use_awaitable);
+    if (!lock.owns_lock()) { // our executor was busy for too long
+        lock.unlock();
+        co_return false;
+    }
     const auto here = co_await net::this_coro::executor;
     bool is_lost = false;
     std::exception_ptr error;
@@ -51,7 +57,7 @@ detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<v
         const auto [order, thrown, ec, why] =
             co_await net::experimental::make_parallel_group(
                 [&](auto then) { return net::co_spawn(here, std::move(work), std::move(then)); },
-                [&](auto then) { return lock.async_lost(std::move(then)); })
+                [&](auto then) { return lock.async_lost(net::bind_executor(here, std::move(then))); })
                 .async_wait(detail::when_done_or_lost{}, net::use_awaitable);
         // After a pause of the process, the work may end before anybody has noticed the loss.
         is_lost = (!ec && why != loss_reason::none) || lock.lost() != loss_reason::none;

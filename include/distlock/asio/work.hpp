@@ -26,6 +26,7 @@
 #include <string>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 namespace distlock::detail {
 
@@ -58,15 +59,24 @@ struct asio_state {
         : server{std::move(over)}
         , is_shared{is_for_several}
         , gives_up_after{options.give_up_after}
-        , asks_for{std::to_string(options.replicas) + ' ' + std::to_string(gives_up_after.count()) + ' '}
-        , lock{server->conn, std::move(what)..., std::move(options)} {
-        asks_for += lock.key();
+        , asks_for{std::to_string(options.replicas) + ' ' + std::to_string(gives_up_after.count()) +
+                   (text_of(what) + ...)}
+        , lock{server->conn, std::move(what)..., std::move(options)} {}
+
+    static std::string text_of(std::int64_t permits) { return ' ' + std::to_string(permits); }
+    static std::string text_of(const std::string& key) { return text_of(std::ssize(key)) + ' ' + key; }
+    static std::string text_of(const std::vector<std::string>& keys) {
+        std::string all;
+        for (const auto& each : keys) {
+            all += text_of(each);
+        }
+        return all;
     }
 
     const std::shared_ptr<server_type> server;
     const bool is_shared; // several owners can hold the lock at once
     const std::chrono::milliseconds gives_up_after;
-    std::string asks_for; // the key, behind the options that decide when the lock counts or is given up
+    std::string asks_for; // the keys, behind the options that decide when the lock counts or is given up
     engine lock;
     fiber_clock::monitor turn{};            // held by the operation that is running
     fiber_clock::monitor lease{};           // notified when the lease is released or its end changes

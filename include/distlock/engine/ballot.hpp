@@ -207,6 +207,9 @@ private:
         if (one.is_asked()) {
             return std::min(longest, one.answers_by());
         }
+        if (is_answered && one.waited_for() >= patience_) { // it is probably down
+            return {};
+        }
         const bool has_nothing_to_release = protocol::redlock::gives_back(*command_) && !one.may_hold() && answers > 0;
         const auto rest = std::max<lease_clock::duration>(patience_, longest_connecting - one.waited_for());
         return one.is_connecting() && !has_nothing_to_release ? std::min(longest, begun_ + rest) : time_point{};

@@ -44,10 +44,7 @@ public:
 private:
     outcome attempt(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) override {
         is_deciding_ = false;
-        if (pace.attempts() == 0) {
-            pace.expect(latest_grant_);
-        }
-        auto met = base::attempt(pace, stop, ec);
+        auto met = vote(pace, stop, ec);
         // Clients that ask for a free lock at the same time may each get a part of the votes. Then all of them ask again, as waiters, so that one of
         // them gets it.
         constexpr int most = 3; // if a master is silent, once may not be enough
@@ -57,7 +54,7 @@ private:
             if (!give_back(pace)) {
                 break;
             }
-            met = base::attempt(pace, stop, ec);
+            met = vote(pace, stop, ec);
         }
         if (met == outcome::granted) {
             has_place_ = false;
@@ -72,6 +69,12 @@ private:
         if (met == outcome::granted) { // otherwise one slow answer would keep our rank low for ever
             slowest_answer_ = std::min(slowest_answer_, latest_grant_);
         }
+        return met;
+    }
+
+    outcome vote(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) {
+        const auto met = base::attempt(pace, stop, ec);
+        is_cut_off_ = ec && ec != errc::lease_too_short;
         return met;
     }
 
@@ -99,7 +102,7 @@ private:
     /// Gives back our part of the votes, but as a rule keeps our place. Returns false if a master may still hold the lock for us.
     bool give_back(pacing<Retry>& pace) {
         // The masters must not keep the lock for a waiter who makes a long pause.
-        const auto rank = pace.stands_back() ? -1 : std::max<std::int64_t>(rank_, 0);
+        const auto rank = pace.stands_back() || is_cut_off_ ? -1 : std::max<std::int64_t>(rank_, 0);
         has_place_ = true;
         const typename Protocol::staying_next for_us{this->protocol_, {name_, rank, moment_}};
         return !this->releaser_.owing() || this->lease_.pay_debts(pace.exchange(Clock::now()));
@@ -121,13 +124,14 @@ private:
             wants_it_since_ = pace.begun();
         }
         asked_at_ = now;
-        // Long enough for the next question, or the confirmation. If we die, the others lose this time, and a single long gap may only
-        // mean that this process was paused. So beyond a second it grows step by step.
+        // Long enough for the next question, or the confirmation. The others lose this time if we die, or if our retry policy makes a long pause.
+        // So only slow answers take it beyond a second, and step by step: a single one may only mean that this process was paused.
+        constexpr milliseconds longest_pause{800};
         const auto two_answers = std::min(2 * answer, this->options_.ttl);
-        const auto longest = std::max(milliseconds{800}, 2 * moment_);
-        moment_ = std::min(std::max(two_answers, since_last), longest) + milliseconds{200};
+        const auto gap = std::clamp(since_last, two_answers, longest_pause + 2 * two_answers);
+        moment_ = std::min(gap, std::max(longest_pause, 2 * moment_)) + milliseconds{200};
         rank_ = -1;
-        if (is_waiting_) {
+        if (is_waiting_ && !is_cut_off_) {
             has_place_ = true;
             // The longer we wait, the higher our rank. It rises in steps, so that all masters can hear of it and grant the lock before the next one.
             constexpr std::uint64_t longest_step = 4096; // a very slow answer rather means that this process was paused
@@ -176,6 +180,7 @@ private:
 
     bool is_waiting_ = false;
     bool was_busy_ = false;    // the last attempt found the lock busy
+    bool is_cut_off_ = false;  // no quorum answered it; the other masters must not keep the lock for us then
     bool is_deciding_ = false; // see attempt()
     time_point asked_at_{};    // when we last asked; reset when we get the lock
     time_point wants_it_since_{};

@@ -104,7 +104,8 @@ template <class Lock>
 bool acquire(Lock& wrapped, const wait_limit& limit, const std::stop_token& stop, std::error_code& ec,
              std::string* why) {
     if constexpr (requires { wrapped.try_lock_until(limit, stop, ec, why); }) {
-        if (limit.since) { // the usual members cannot pass a place in line on
+        constexpr bool keeps_reason = requires { wrapped.last_error(); };
+        if (limit.since || !keeps_reason) { // the usual members pass on neither a place in line nor a reason
             return wrapped.try_lock_until(limit, stop, ec, why);
         }
     }

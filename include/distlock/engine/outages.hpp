@@ -3,7 +3,6 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/exchange_time.hpp"
-#include "distlock/error.hpp"
 
 #include <algorithm>
 #include <atomic>
@@ -32,7 +31,7 @@ public:
     void note(time_point asked, bool was_patient, std::error_code ec, std::string why) {
         if (!ec) {
             failing_since_ = time_point::max();
-        } else if (ec != errc::cancelled) {
+        } else {
             const std::lock_guard guard{monitor_};
             failed_at_ = Clock::now();
             failing_since_ = std::min(asked, failing_since_.load());
@@ -52,6 +51,11 @@ public:
         return error_;
     }
     /// @}
+
+    /// True if a call has given up since count() was `before`, and the server has not answered after that.
+    bool has_given_up_since(std::uint64_t before) const noexcept {
+        return count_ != before && failing_since_.load() != time_point::max();
+    }
 
     /// Names the key, the server and, if the last call has failed, the reason.
     std::string describe() {

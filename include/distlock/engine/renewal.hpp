@@ -76,6 +76,8 @@ public:
     }
     /// (A) When the lease ends, unless it is renewed.
     time_point valid_until() const noexcept { return hold_.valid_until(); }
+    /// (A) How long a new lease lasts.
+    milliseconds ttl() const noexcept { return options_.ttl; }
     /// (A) How much earlier than due() the renewal may be sent to join a batch.
     lease_clock::duration tolerance() const noexcept { return lease_clock::duration{options_.ttl} / 30; }
 

@@ -39,6 +39,8 @@ public:
     /// Stops renewing it. Waits until a renewal in progress is finished, unless the renewer's own thread calls this. Does nothing if it
     /// was not started.
     virtual void stop() = 0;
+    /// Called when the lock has left it to its connection to undo a failed attempt. The renewer may see to it that this gets done.
+    virtual void look_after_undo() {}
 
 protected:
     renewal_registration() = default;
@@ -67,6 +69,8 @@ public:
 
     /// Whether it renews on several independent masters, as a redlock needs, or on one server.
     bool asks_several() const noexcept { return asks_several_; }
+    /// Whether it belongs to an asio_pool.
+    virtual bool is_on_event_loop() const noexcept { return false; }
     /// Whether it can renew a lock on several masters (`several`) or on one server.
     bool serves(bool several) const noexcept { return register_with_own_ != nullptr || several == asks_several_; }
 

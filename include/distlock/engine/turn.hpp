@@ -5,6 +5,7 @@
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/engine/wait_limit.hpp"
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <deque>
@@ -45,8 +46,8 @@ public:
         if (!limit.waits) {
             return false;
         }
-        waiter me{*this};
         const auto deadline = limit.deadline.value_or(time_point::max());
+        waiter me{*this, deadline};
         for (;;) {
             {
                 const unlocked meanwhile{guard};
@@ -75,6 +76,14 @@ public:
         return true;
     }
 
+    /// Called when the owner has run out of time. Lets a waiter with enough time go next.
+    void prefer_patient() noexcept {
+        const std::lock_guard guard{monitor_};
+        if (const auto found = first_with_time(waiters_, Clock::now()); found != waiters_.end()) {
+            std::rotate(waiters_.begin(), found, found + 1);
+        }
+    }
+
     /// Unlocks the mutex.
     void end() noexcept {
         const std::lock_guard guard{monitor_};
@@ -92,12 +101,14 @@ private:
     /// A waiting thread, on the stack of its take(). Constructed and destroyed with monitor_ locked.
     struct waiter {
         turn& of;
+        time_point deadline;
         thread_id thread = calling_thread<Clock>();
         time_point since = Clock::now();
         sleeper<Clock> bell{};
 
-        explicit waiter(turn& its)
-            : of{its} {
+        waiter(turn& its, time_point until)
+            : of{its}
+            , deadline{until} {
             of.waiters_.push_back(this);
         }
         waiter(const waiter&) = delete;

@@ -50,9 +50,9 @@ public:
     /// A round begins.
     void begin(const protocol::command& command) noexcept {
         vote_.is = vote::state::to_be_asked;
-        code_ = command.code();
+        code_ = round_code_ = command.code();
         was_told_ = false;
-        restores_ = restoring::nothing;
+        rejoins_ = 0;
     }
 
     /// Sends the command and reads the reply as far as that is possible now.
@@ -92,22 +92,23 @@ public:
     /// only for the time in `extension`. If the master says in time that it has restored it, it gets the extension too. Returns false if there
     /// is nothing more to wait for.
     bool restore(protocol::command& extension) {
-        if (restores_ == restoring::nothing && vote_.is == vote::state::no && vote_.answer.is_integer(0)) {
-            restores_ = restoring::key;
-            extended_by_ = std::exchange(code_, &protocol::redlock::rejoin_script);
+        constexpr int most =
+            4; // a waiter takes this master's vote and gives it back, so the key is only free half of the time
+        constexpr const auto* rejoin = &protocol::redlock::rejoin_script;
+        if (vote_.is == vote::state::no && rejoins_ < most) {
+            ++rejoins_;
+            code_ = rejoin;
             send(extension);
             vote_.may_hold = true;
-        } else if (restores_ == restoring::key && vote_.is == vote::state::yes) {
-            restores_ = restoring::ttl;
-            code_ = extended_by_;
+        } else if (vote_.is == vote::state::yes && code_ == rejoin) {
+            rejoins_ = most;
+            code_ = round_code_;
             send(extension);
         }
         return is_asked() && !is_late();
     }
 
 private:
-    enum class restoring : std::uint8_t { nothing, key, ttl };
-
     void send(protocol::command& command) {
         const auto now = Clock::now();
         const bool gives_back = protocol::redlock::gives_back(command);
@@ -252,10 +253,10 @@ private:
     time_point asked_at_{};
     time_point owes_since_{}; // since when it owes us the next reply
     std::uint64_t ticket_ = 0;
-    bool was_told_ = false;                   // this round's release was sent to it
-    restoring restores_ = restoring::nothing; // what it was asked to restore last in this round
-    const protocol::script* code_ = nullptr;  // the script that it is asked to run
-    const protocol::script* extended_by_ = nullptr;
+    bool was_told_ = false;                         // this round's release was sent to it
+    int rejoins_ = 0;                               // how often it was asked to restore the key in this round
+    const protocol::script* code_ = nullptr;        // the script that it is asked to run
+    const protocol::script* round_code_ = nullptr;  // the one with which this round began
     std::vector<const protocol::script*> taught_{}; // scripts whose text was sent over its connection
 };
 

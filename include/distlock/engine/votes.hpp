@@ -88,7 +88,8 @@ public:
         if (size() - no < needed() || (grants && yes + no >= needed())) {
             return negative_answer();
         }
-        if (size() - no - refused < needed() && (grants || yes == 0 || names_holder(asked))) {
+        // A master that finds the lock busy may grant it later.
+        if (size() - (grants ? 0 : no) - refused < needed() && (grants || yes == 0 || names_holder(asked))) {
             const auto first = std::ranges::find(all, vote::state::refused, &vote::is);
             return reply::error(first->answer.text() + " (" + table + ')');
         }

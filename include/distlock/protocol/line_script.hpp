@@ -68,6 +68,7 @@ local function hold(who, together, ttl)
     call('zscore', waiting, '')
     call('zremrangebyscore', waiting, 1, 0)
     call('zcard', waiting)
+    call('pttl', waiting)
   end
   call('zadd', lock, now + ttl, who)
   trim()
@@ -277,6 +278,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "6bab65b1c1ec7f525b01939758ff1622275ad934"};
+inline constexpr script line_script{line_text.text(), "b24cd586320a1a0484eb165e105fdde196d75336"};
 
 } // namespace distlock::protocol

@@ -43,6 +43,7 @@ if ARGV[6] == '1' then last = tonumber(redis.call('get', KEYS[2]) or 0) end
 if not last or not (last < 9007199254740991) then
   return redis.error_reply('ERR the fencing counter holds no usable number')
 end
+local time = ARGV[6] == '1' and redis.call('time')
 local mine = tonumber(ARGV[4])
 local rank, first = (redis.call('get', KEYS[3]) or ''):match('(%d+) (.+)')
 rank = tonumber(rank or -1)
@@ -59,9 +60,8 @@ if is_kept or not redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
 end
 if first then redis.call('del', KEYS[3]) end
 if ARGV[6] ~= '1' then return redis.status_reply('OK') end
-local time = redis.call('time')
 return math.max(time[1] * 1000000 + time[2], last))",
-                                                   "a1c912053f56752eb2149815360dbff5c2017f93"};
+                                                   "abf2011adfadb27caabeabffb475aed86d5dc288"};
 
     /// A waiting client, as the masters see it.
     struct waiter {

@@ -105,7 +105,7 @@ TEST_F(Line, a_reader_that_lacks_a_right_does_not_enter) {
         out.send_whole_text();
         return reader.acquired(simulated_.execute(out.argv()));
     };
-    for (const auto* const needed_for_release : {"zrem", "zcard", "zscore", "zremrangebyscore"}) {
+    for (const auto* const needed_for_release : {"pttl", "zrem", "zcard", "zscore", "zremrangebyscore"}) {
         redis_.trouble.denied = {needed_for_release};
         ASSERT_EQ(read(other), protocol::verdict::refused) << needed_for_release;
     }
