@@ -222,6 +222,17 @@ TEST_F(RenewalRounds, end_a_long_wait_for_a_new_lease_that_is_due_much_earlier) 
     EXPECT_EQ(std::ranges::count(server.renewals, "b at 15500"), 1);
 }
 
+TEST_F(RenewalRounds, a_new_lease_does_not_cut_short_a_wait_that_has_not_begun) {
+    server.delays["a"] = hangs;
+    add("a");
+    run_until(14s);
+    server.delays["a"] = 0ms;
+    run_until(15100ms); // the third try had four seconds, and needed none
+    add("b", {.ttl = 3s});
+    run_until(16100ms);
+    EXPECT_EQ(server.limits.back(), 1968 / 2);
+}
+
 TEST_F(RenewalRounds, do_not_warn_if_the_reply_comes_before_the_danger_zone) {
     server.delays["a"] = 200ms;
     add("a", {.ttl = 3s, .danger_zone = 1700ms, .observe = &owner});

@@ -152,6 +152,7 @@ TEST_F(Votes, on_an_extension_are_a_refusal_only_if_no_master_has_carried_it_out
     protocol::command extension;
     protocol::redlock{}.extend(extension, "k", "token", 1s);
     EXPECT_TRUE(merged(extension, of({refused(), refused(), refused()})).is_error());
+    EXPECT_TRUE(merged(extension, of({no(), refused(), silent()})).is_error());
     merged(extension, of({yes(reply::integer(1)), refused(), refused()}));
     EXPECT_EQ(ec, errc::unknown_outcome);
 }

@@ -39,5 +39,13 @@ TEST(TakesALock, the_name_of_a_key_does_not_matter) {
     }
 }
 
+TEST(TakesALock, a_redlock_does_and_commands_that_only_look_alike_do_not) {
+    using words = std::vector<std::string_view>;
+    EXPECT_TRUE(takes_a_lock(words{"EVALSHA", redlock::acquire_in_turn_script.sha1, "1", "k"}));
+    EXPECT_FALSE(takes_a_lock(words{"PEXPIRE", "k", "5", "NX"}));
+    const words longer{"EVALSHA", line_script.sha1, "1", "k", "ask"};
+    EXPECT_FALSE(takes_a_lock(std::span{longer}.first(4)));
+}
+
 } // namespace
 } // namespace distlock::protocol

@@ -82,6 +82,12 @@ TEST(SlotMap, master_without_a_name_is_at_the_address_that_stands_behind) {
     EXPECT_EQ(shown(reply::array({range(1, 2, unnamed)}), "asked"), "1-2@10.0.0.7:7 ");
 }
 
+TEST(SlotMap, an_empty_address_behind_a_master_does_not_count) {
+    const auto unnamed = reply::array({reply::nil(), reply::integer(7), reply::string("its id"),
+                                       reply::array({reply::string("ip"), reply::string("")})});
+    EXPECT_EQ(shown(reply::array({range(1, 2, unnamed)})), "1-2@asked:7 ");
+}
+
 TEST(SlotMap, takes_no_nonsense) {
     const auto good = node(reply::string("a"), 1);
     for (const auto& bad : {

@@ -124,10 +124,8 @@ public:
             return true;
         }
         auto whose = asked_.take(oldest);
-        if (whose->coming.is_error() && protocol::has_code(whose->coming.text(), "NOAUTH")) {
-            needs_new_stream_ = true;
-        } else if (whose->is_release) {
-            needs_new_stream_ =
+        if (whose->is_release) {
+            is_demoted_ =
                 whose->coming.is_error() && protocol::remedy_for(whose->coming.text()) == protocol::remedy::reconnect;
         }
         if (whose->was_sent_early && !whose->coming.is_integer(1)) {
@@ -151,8 +149,8 @@ public:
         return true;
     }
 
-    /// True if our login has expired, or if the server has refused the latest release in a way that suggests that it is no longer the master.
-    bool needs_new_stream() const noexcept { return needs_new_stream_; }
+    /// True if the server has refused the latest release in a way that suggests that it is no longer the master.
+    bool is_demoted() const noexcept { return is_demoted_; }
 
     // ---- errors
 
@@ -166,7 +164,7 @@ public:
         }
         out_.clear();
         gone_ = 0;
-        needs_new_stream_ = false;
+        is_demoted_ = false;
         const bool has_unanswered = !asked_.empty();
         are_kept_in_doubt_ = !kept_.empty();
         auto releases = std::move(refused_);
@@ -281,7 +279,7 @@ private:
     chain<question_type> unsent_;
     chain<question_type> asked_;   // sent, but not answered
     chain<question_type> refused_; // releases to be sent again
-    bool needs_new_stream_ = false;
+    bool is_demoted_ = false;
     bool keeps_releases_;
     chain<question_type> kept_; // carried out, but maybe unknown to the next master
     std::size_t kept_count_ = 0;

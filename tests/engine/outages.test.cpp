@@ -1,0 +1,59 @@
+// SPDX-License-Identifier: MIT
+#include "distlock/engine/outages.hpp"
+
+#include "support/manual_clock.hpp"
+
+#include "distlock/error.hpp"
+
+#include <gtest/gtest.h>
+
+#include <chrono>
+#include <stop_token>
+
+namespace distlock::test {
+namespace {
+
+using namespace std::chrono_literals;
+
+class Outages : public testing::Test {
+protected:
+    struct clock : lease_clock {
+        static time_point now() { return manual_clock::now(); }
+        static void sleep_until(time_point wake, const std::stop_token& stop) { manual_clock::sleep_until(wake, stop); }
+    };
+    struct asking_lock {
+        lease_clock::time_point unanswered_since() const noexcept { return since; }
+        lease_clock::time_point since = lease_clock::time_point::max();
+    };
+
+    Outages() { manual_clock::reset(); }
+    bool covers(lease_clock::duration wait) const { return it.covers_wait(lock, clock::now() - wait, wait > 0s, {}); }
+
+    asking_lock lock;
+    detail::outages<clock> it{"name"};
+};
+
+TEST_F(Outages, count_if_they_last_for_three_quarters_of_a_wait_and_20_ms_or_for_a_second_without_a_wait) {
+    for (const auto& [wait, shortest] : {std::pair{400ms, 300ms}, {4ms, 20ms}, {0ms, 1000ms}}) {
+        lock.since = clock::now() - shortest;
+        EXPECT_TRUE(covers(wait));
+        lock.since = clock::now() - shortest + 1ns;
+        EXPECT_FALSE(covers(wait));
+    }
+}
+
+TEST_F(Outages, may_consist_of_several_calls_but_not_of_one_that_failed_long_ago) {
+    it.note(clock::now(), false, errc::refused, "first");
+    manual_clock::advance(300ms);
+    EXPECT_FALSE(covers(400ms));
+    it.note(clock::now(), false, errc::refused, "second");
+    EXPECT_TRUE(covers(400ms));
+    EXPECT_FALSE(covers(404ms));
+    EXPECT_TRUE(it.describe().starts_with("second: "));
+    it.note(clock::now(), false, {}, {});
+    EXPECT_FALSE(covers(400ms));
+    EXPECT_TRUE(it.describe().starts_with("name: "));
+}
+
+} // namespace
+} // namespace distlock::test

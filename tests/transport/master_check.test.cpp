@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: MIT
+#include <distlock/transport/master_check.hpp>
+
+#include "transport/fake_server.hpp"
+
+#include <gtest/gtest.h>
+
+#include <chrono>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+namespace distlock::detail {
+namespace {
+
+using namespace std::chrono_literals;
+
+class MasterCheck : public testing::Test {
+protected:
+    using clock = test::one_thread_clock;
+
+    MasterCheck() {
+        to.find_by(
+            [this, is_new = true](bool was_wrong, clock::time_point until, std::string&, bool&) mutable {
+                EXPECT_FALSE(was_wrong);
+                log += std::exchange(is_new, false) ? "ask" : "look";
+                log += until > clock::now() ? " and wait;" : ";";
+                test::run_step(meanwhile);
+                return answer;
+            },
+            "mymaster");
+        check.note_login(clock::now());
+    }
+    /// Returns what a command that comes after this pause does with the sentinels.
+    std::string after(lease_clock::duration pause) {
+        clock::time += pause;
+        master_check<clock>::lock guard{mutex};
+        has_moved = check.finds_another(guard, clock::now() + 1s);
+        return std::exchange(log, {});
+    }
+
+    test::fake_server there;
+    session to{{}, {}, std::make_shared<test::fake_source>(there)};
+    calling_mutex<clock> mutex;
+    master_check<clock> check{to};
+    search_result answer{endpoint{}};
+    std::function<void()> meanwhile;
+    std::string log;
+    bool has_moved = false;
+};
+
+TEST_F(MasterCheck, asks_twice_a_second_and_in_one_thread_for_all) {
+    for (int i = 0; i < 2; ++i) {
+        EXPECT_EQ(after(499ms), "");
+        meanwhile = [&] { log = after(0ms); };
+        EXPECT_EQ(after(1ms), "ask and wait;");
+    }
+}
+
+TEST_F(MasterCheck, after_a_pause_each_thread_asks_until_one_has_an_answer) {
+    meanwhile = [&] { log = after(0ms); };
+    EXPECT_EQ(after(500ms), "ask and wait;ask and wait;");
+    EXPECT_EQ(after(0ms), "");
+}
+
+TEST_F(MasterCheck, looks_for_a_late_answer_without_waiting_and_counts_from_its_question) {
+    answer = search_result::pending();
+    after(499ms);
+    EXPECT_EQ(after(1ms), "ask and wait;");
+    EXPECT_EQ(after(9ms), "");
+    answer = {endpoint{}};
+    EXPECT_EQ(after(1ms), "look;");
+    EXPECT_EQ(after(490ms), "ask and wait;");
+}
+
+TEST_F(MasterCheck, a_login_makes_earlier_questions_void) {
+    answer = search_result::pending();
+    after(500ms);
+    check.note_login(clock::now());
+    EXPECT_EQ(after(1ms), "");
+    answer = {endpoint{.port = 7000}};
+    meanwhile = [&] { check.note_login(clock::now()); };
+    EXPECT_EQ(after(499ms), "ask and wait;");
+    EXPECT_FALSE(has_moved);
+    after(500ms);
+    EXPECT_TRUE(has_moved);
+}
+
+} // namespace
+} // namespace distlock::detail
