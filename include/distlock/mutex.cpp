@@ -29,6 +29,7 @@
 #include <cstdint>
 #include <exception>
 #include <memory>
+#include <mutex>
 #include <new>
 #include <optional>
 #include <sstream>
@@ -114,7 +115,22 @@ public:
         return true;
     }
     void unlock() override { here_.get().shared.unlock(); }
-    bool release() override { return here_.get().shared.release() == release_outcome::released; }
+    bool release() override {
+        auto& its = here_.get();
+        const std::lock_guard at_last{its.shared, std::adopt_lock};
+        if (!its.shared.owns_lock()) {
+            return false;
+        }
+        const auto give_up_at = std::min(its.lock->valid_until(), lease_clock::now() + std::chrono::seconds{5});
+        std::error_code ec;
+        auto outcome = its.lock->release(ec);
+        while (ec &&
+               lease_clock::now() < give_up_at) { // the caller cannot try again, because it owns nothing afterwards
+            lease_clock::sleep_until(lease_clock::now() + std::chrono::milliseconds{100});
+            outcome = its.lock->release(ec);
+        }
+        return outcome == release_outcome::released;
+    }
     lease_clock::duration remaining() override {
         const auto& its = here_.get().shared;
         return its.owns_lock() ? its.remaining() : lease_clock::duration::zero();

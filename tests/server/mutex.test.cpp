@@ -5,6 +5,7 @@
 #include <distlock/mutex.hpp>
 
 #include "support/certificates.hpp"
+#include "support/eventually.hpp"
 #include "support/net.hpp"
 #include "support/redis_server.hpp"
 #include "support/sentinel.hpp"
@@ -16,6 +17,7 @@
 #include <memory>
 #include <mutex>
 #include <string>
+#include <thread>
 #include <vector>
 
 namespace distlock::test {
@@ -106,6 +108,20 @@ TEST(MutexRelease, says_whether_the_mutex_was_ours_until_then) {
     orders.lock();
     EXPECT_TRUE(orders.release());
     EXPECT_TRUE(there.connect_admin().command({"EXISTS", "orders"}).is_integer(0));
+}
+
+TEST(MutexRelease, tries_again_while_the_server_refuses) {
+    const redis_server there;
+    server redis{there.url_unix()};
+    mutex orders{redis, "orders"};
+    orders.lock();
+    auto asked = there.connect_admin();
+    asked.command({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    const std::jthread mends{[&] {
+        EXPECT_TRUE(eventually([&] { return std::stoi(asked.info("total_error_replies")) > 5; }));
+        asked.command({"CONFIG", "SET", "min-replicas-to-write", "0"});
+    }};
+    EXPECT_TRUE(orders.release());
 }
 
 } // namespace
