@@ -2,6 +2,7 @@
 //
 // How to write a transport of your own: the locks work over any class that models distlock::connection. This one reads and writes
 // through hiredis, so it could also use TLS, for example: see connect(). Usage: own_transport [port]; the server is on this machine.
+// Over a real network, also have the server close a connection that you give up: see connection.hpp.
 #include <distlock/redis_lock.hpp>
 
 #include <hiredis/hiredis.h>

@@ -80,7 +80,7 @@ command_line parse(int argc, char** argv) {
     auto* const wait = duration_option::add(
         app, "-w,--wait", chosen.wait, 0ms, 24h * 365,
         "How long to wait for the lock, or for a server that is down;\n0: do not wait. The default is to wait for "
-        "ever for the lock,\nand 10 s for a server. A server that hangs gets one more try,\nof up to 10 s");
+        "ever for the lock,\nand 10 s for a server. A server that hangs may take 15 s more");
     app.add_flag_callback(
            "-n,--nonblock", [&] { chosen.wait = 0ms; }, "The same as --wait 0")
         ->excludes(wait);
@@ -93,7 +93,7 @@ command_line parse(int argc, char** argv) {
     duration_option::add(
         app, "--min-hold", chosen.min_hold, 0ms, 24h,
         "How long the lock stays taken at least, up to the ttl: so that a\nshort cron job does not run "
-        "again on a machine whose clock is late");
+        "again on a machine whose clock is late.\nAlso if a signal keeps the command from running");
     app.add_flag("--fair")->description(
         "Does nothing: commands that wait are served in order anyway.\nNow and then a newcomer may get in before them");
     auto* const shared = app.add_flag("-s,--shared", chosen.shared,

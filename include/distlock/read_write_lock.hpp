@@ -31,7 +31,7 @@ namespace distlock {
 /// wait behind a waiting writer.
 ///
 /// Give each thread its own handle, as with a redis_lock. lock(), try_lock() and so on acquire the lock for writing.
-/// All other members are those of redis_lock too. Each reader has its own lease but no fencing number: fence()
+/// All other members are those of redis_lock too. Each reader has its own lease but no fencing number: with `fenced`, its fence()
 /// returns 0. A key that contains a `}` needs a hash tag.
 template <connection Conn, clock_source Clock = lease_clock>
 class read_write_lock : public detail::basic_lock<detail::acquirer<protocol::queued, Conn, retry::backoff, Clock>> {

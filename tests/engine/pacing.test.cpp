@@ -290,5 +290,14 @@ TEST_F(Pacing, there_is_only_one_attempt_at_the_time_of_the_last) {
     EXPECT_EQ(it.end_of_pause(t0 + 900ms, 20ms), t0 + 920ms) << "if it fails at once, a pause follows";
 }
 
+TEST_F(Pacing, three_grants_without_replicas_are_an_outage_however_long_the_line_is) {
+    auto it = made(for_ever);
+    for (int i = 1; i <= 3; ++i) {
+        busy(it, t0 + i * 1min, 0s);
+        it.not_replicated(t0 + i * 1min);
+        EXPECT_EQ(it.after_trouble(t0 + i * 1min, 0).has_value(), i < 3);
+    }
+}
+
 } // namespace
 } // namespace distlock::detail

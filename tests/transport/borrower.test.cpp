@@ -315,6 +315,7 @@ TEST_F(BorrowerApart, others_repeat_a_release_that_follows_an_unanswered_command
     transport{access}.settle_releases(in(10ms));
     EXPECT_EQ(there.heard.size(), 2U);
     EXPECT_EQ(there.client_commands["KILL"], 1) << "or the command could come after the release";
+    EXPECT_EQ(there.closes, 0) << "a server that hangs would not read the original any more";
 }
 
 TEST_F(BorrowerApart, others_make_up_for_a_release_that_it_could_not_send) {

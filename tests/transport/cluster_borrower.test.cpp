@@ -115,6 +115,14 @@ TEST_F(ClusterBorrower, asks_a_replica_if_the_only_master_has_failed) {
     EXPECT_EQ(shared.execute(del, no_deadline, ec), reply::integer(1));
 }
 
+TEST_F(ClusterBorrower, a_kept_release_does_not_overtake_a_command_on_the_locks_own_connection) {
+    lock.keep_apart(100ms);
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv&) { return ""; };
+    lock.entrust(del, test::waiting_clock::now(), ec);
+    EXPECT_EQ(servers[0].client_commands["KILL"], 1);
+}
+
 TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {
     ASSERT_TRUE(is_served());
     servers[0].answer = [old_map = servers[0].answer({"CLUSTER"})](const test::resp::argv& words) {

@@ -90,11 +90,17 @@ TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_
 
 TEST_F(Conversation, logs_in_again_after_its_login_has_expired) {
     open();
-    there.answer = [&](const argv&) { return there.streams < 2 ? "-NOAUTH no\r\n" : ":1\r\n"; };
+    there.answer = [&](const argv& words) {
+        return there.streams > 1 ? ":1\r\n" : words[0] == "PING" ? "-NOAUTH no\r\n" : "";
+    };
     waiting_clock::time += 1s;
     for (const bool is_refused : {true, false}) {
+        there.is_silent = true;
         const auto asked = ask({"PING"});
+        ask({"GET", "k"}); // a busy connection always has a command under way
+        there.is_silent = false;
         ASSERT_TRUE(wait(asked));
+        EXPECT_NE(with->is_open(), is_refused);
         EXPECT_EQ(asked->answer.is_error(), is_refused);
     }
 }

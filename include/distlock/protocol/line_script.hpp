@@ -129,8 +129,9 @@ if op == 'release' then
         holders = 0
       else
         call('zrem', lock, token)
-        trim()
-        look_at(i)
+        -- While a cluster moves the slot, it refuses commands on a key that is gone.
+        pcall(trim)
+        pcall(look_at, i)
       end
     end
     pcall(function() -- whatever is wrong with the other keys, the lock is free
@@ -278,6 +279,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "b24cd586320a1a0484eb165e105fdde196d75336"};
+inline constexpr script line_script{line_text.text(), "49b694bb55cd66bc06b5106ad5ecbadca1fbad89"};
 
 } // namespace distlock::protocol

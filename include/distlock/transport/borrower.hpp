@@ -14,7 +14,6 @@
 #include "distlock/transport/connections.hpp"
 #include "distlock/transport/conversation.hpp"
 #include "distlock/transport/question.hpp"
-#include "distlock/transport/resp.hpp"
 #include "distlock/transport/stream.hpp"
 
 #include <algorithm>
@@ -154,10 +153,8 @@ public:
         }
         queue(asked, deadline);
         line().wait_until_sent(*asked, bell_, deadline);
-        if (own_ && is_unanswered_) {
-            own_->drop(conversation<Clock>::any_stream);
-        }
-        if (own_ && !own_->is_open()) {
+        if (own_ && (is_unanswered_ || !own_->is_open())) {
+            cut_off_own();
             share(*asked);
             ec = errc::unknown_outcome; // its reply may only show what the copy did
             reason_ = own_->last_error();
@@ -276,6 +273,16 @@ public:
         is_apart_ = true;
         patience_ = longest;
     }
+    /// Has the server close that connection, so that a release over the shared one cannot overtake an unanswered command. (A Unix socket delays
+    /// nothing, and its address would not tell us from a later client with our ID.)
+    void cut_off_own() {
+        if (own_ && of_->to.server().path.empty()) {
+            if (const auto its = own_->last_identity(); its.is_known()) {
+                const std::array<std::string_view, 6> kill{"CLIENT", "KILL", "ID", its.id, "ADDR", its.address};
+                here().common.ask(write(kill, command_timeout()), {});
+            }
+        }
+    }
 
 private:
     lease_clock::duration command_timeout() const noexcept { return of_->to.options().command_timeout + patience_; }
@@ -321,15 +328,8 @@ private:
     void share(const question<Clock>& release) {
         auto copy = std::make_shared<question<Clock>>();
         copy->write({}, release.patience);
-        copy->octets.clear();
+        copy->octets = release.octets;
         copy->replies = release.replies;
-        // The copy must not overtake those commands. (A Unix socket delays nothing, and its address would not tell us from a later client with our ID.)
-        if (const auto old = own_->left_behind(); old.is_known() && of_->to.server().path.empty()) {
-            append_command(copy->octets,
-                           std::array<std::string_view, 6>{"CLIENT", "KILL", "ID", old.id, "ADDR", old.address});
-            ++copy->replies;
-        }
-        copy->octets += release.octets;
         copy->is_release = true;
         here().common.ask(std::move(copy), {});
     }

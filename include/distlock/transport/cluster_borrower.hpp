@@ -87,6 +87,9 @@ public:
         const auto until = slot && here().has_releases_at(*slot) ? Clock::now() : deadline;
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
+        if (trouble && last_ != nullptr) {
+            at(*last_).cut_off_own();
+        }
         if (trouble || (answer.is_error() && !protocol::has_code(answer.text(), "WRONGTYPE"))) {
             here().keep(argv, last_slot_);
         }
