@@ -365,8 +365,11 @@ TEST_F(HiredisConnection, MovesOnFromAnAddressThatAcceptsButNeverAnswers) {
                                 std::to_string(server().port()),
                             {.connect_timeout = 300ms}};
     redis_lock lock{conn, "k"};
-    lock.lock();
-    EXPECT_EQ(lock.release(), release_outcome::released);
+    for (int i = 0; i < 2; ++i) { // one of them begins with the silent address
+        lock.lock();
+        EXPECT_EQ(lock.release(), release_outcome::released);
+        conn.drop();
+    }
 }
 
 TEST_F(HiredisConnection, FullUnixQueueEndsAtTheTimeOutToo) {

@@ -7,6 +7,7 @@
 #include <condition_variable>
 #include <mutex>
 #include <string_view>
+#include <utility>
 
 namespace {
 
@@ -24,8 +25,10 @@ extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo
         std::unique_lock lock{mutex};
         changed.wait(lock, [] { return !is_silent; });
         if (name != nullptr && std::string_view{name} == distlock::test::host_with_two_addresses) {
-            const int code = real("127.0.0.2", service, hints, found);
-            return code != 0 ? code : real("127.0.0.1", service, hints, &(*found)->ai_next);
+            static std::pair order{"127.0.0.1", "127.0.0.2"};
+            std::swap(order.first, order.second);
+            const int code = real(order.first, service, hints, found);
+            return code != 0 ? code : real(order.second, service, hints, &(*found)->ai_next);
         }
     }
     return real(name, service, hints, found);

@@ -61,6 +61,12 @@ protected:
     std::error_code ec;
 };
 
+TEST_F(Borrower, takes_no_lock_over_a_connection_of_its_own_that_it_could_not_release) {
+    there.rights = "-NOPERM no scripts\r\n";
+    lock.keep_apart(100ms);
+    EXPECT_TRUE(lock.execute(take, in(1s), ec).is_error());
+}
+
 TEST_F(Borrower, replies_come_in_the_order_of_the_commands) {
     there.answer = [n = 0](const argv&) mutable { return ":" + std::to_string(++n) + "\r\n"; };
     for (int i = 0; i < 3; ++i) {
@@ -316,6 +322,24 @@ TEST_F(BorrowerApart, others_repeat_a_release_that_follows_an_unanswered_command
     EXPECT_EQ(there.heard.size(), 2U);
     EXPECT_EQ(there.client_commands["KILL"], 1) << "or the command could come after the release";
     EXPECT_EQ(there.closes, 0) << "a server that hangs would not read the original any more";
+}
+
+TEST_F(BorrowerApart, the_order_to_close_its_connection_outlasts_an_outage_and_hits_no_later_command) {
+    answer_only_logins();
+    owner->execute(take, in(10ms), ec);
+    access->here().common.drop(conversation<one_thread_clock>::any_stream);
+    there.connecting = stream::progress::failed;
+    owner->entrust(give_back, in(10ms), ec);
+    transport{access}.settle_releases(in(10ms));
+    there.connecting = stream::progress::connected;
+    there.answer = [](const argv&) { return ":1\r\n"; };
+    transport{access}.settle_releases(in(10ms));
+    EXPECT_EQ(there.client_commands["KILL"], 1);
+    const int before = there.streams;
+    for (int i = 0; i < 2; ++i) {
+        EXPECT_EQ(owner->execute(take, in(10ms), ec), reply::integer(1));
+    }
+    EXPECT_EQ(there.streams, before + 1);
 }
 
 TEST_F(BorrowerApart, others_make_up_for_a_release_that_it_could_not_send) {

@@ -121,6 +121,26 @@ TEST_F(ClusterBorrower, a_kept_release_does_not_overtake_a_command_on_the_locks_
     servers[0].answer = [](const test::resp::argv&) { return ""; };
     lock.entrust(del, test::waiting_clock::now(), ec);
     EXPECT_EQ(servers[0].client_commands["KILL"], 1);
+    EXPECT_EQ(std::ranges::count(servers[0].heard, test::resp::argv{"DEL", "k"}), 3) << "a copy follows at once";
+}
+
+TEST_F(ClusterBorrower, does_not_keep_asking_a_node_whose_map_is_out_of_date) {
+    master = 4;
+    servers[0].answer = [old_map = servers[0].answer({"CLUSTER"})](const test::resp::argv&) { return old_map; };
+    servers[4].connecting = stream::progress::failed;
+    EXPECT_FALSE(is_served());
+    EXPECT_EQ(lock.last_error(), "refused");
+    master = 5;
+    EXPECT_TRUE(is_served());
+}
+
+TEST_F(ClusterBorrower, commands_whose_replies_are_read_later_deliver_a_kept_release_too) {
+    master = 5;
+    servers[5].is_down = true;
+    lock.entrust(del, no_deadline, ec);
+    servers[5].is_down = false;
+    lock.send(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
 }
 
 TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {

@@ -101,7 +101,7 @@ TEST_F(Conversation, logs_in_again_after_its_login_has_expired) {
         there.is_silent = false;
         ASSERT_TRUE(wait(asked));
         EXPECT_NE(with->is_open(), is_refused);
-        EXPECT_EQ(asked->answer.is_error(), is_refused);
+        EXPECT_EQ(asked->ec == errc::unknown_outcome, is_refused) << "so that a lock tries again";
     }
 }
 

@@ -233,9 +233,8 @@ TEST_F(Session, only_takes_the_end_of_a_unix_connection_for_proof_that_the_serve
     }
 }
 
-TEST_F(Session, a_copy_may_skip_the_check_for_scripts_or_have_another_limit) {
-    auto copy = session{{}, {}, nullptr}.without_scripts().with(3);
-    EXPECT_EQ(login(copy).size(), 1U);
+TEST_F(Session, a_copy_may_have_another_limit) {
+    auto copy = session{{}, {}, nullptr}.with(3);
     EXPECT_EQ(copy.options().connections, 3U);
 }
 

@@ -14,6 +14,7 @@
 #include "distlock/transport/connections.hpp"
 #include "distlock/transport/conversation.hpp"
 #include "distlock/transport/question.hpp"
+#include "distlock/transport/resp.hpp"
 #include "distlock/transport/stream.hpp"
 
 #include <algorithm>
@@ -277,9 +278,14 @@ public:
     /// nothing, and its address would not tell us from a later client with our ID.)
     void cut_off_own() {
         if (own_ && of_->to.server().path.empty()) {
-            if (const auto its = own_->last_identity(); its.is_known()) {
+            if (const auto its = own_->retire(); its.is_known()) {
                 const std::array<std::string_view, 6> kill{"CLIENT", "KILL", "ID", its.id, "ADDR", its.address};
-                here().common.ask(write(kill, command_timeout()), {});
+                // It has to outlast an outage, as a release does. But if it is refused, it must not be repeated, so the reply that counts is another.
+                auto order = write(kill, command_timeout());
+                append_command(order->octets, std::array<std::string_view, 3>{"EVAL", "return 1", "0"});
+                ++order->replies;
+                order->is_release = true;
+                here().common.ask(std::move(order), {});
             }
         }
     }

@@ -60,6 +60,7 @@ public:
     /// If the server redirects the command, receive() follows the redirection.
     void send(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         ec.clear();
+        here().see_to_releases();
         const auto slot = slot_of_all(argv);
         if (!slot) {
             posted_.push_back({.answer = several_slots()});
@@ -87,11 +88,15 @@ public:
         const auto until = slot && here().has_releases_at(*slot) ? Clock::now() : deadline;
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
-        if (trouble && last_ != nullptr) {
+        const bool cuts_off = trouble && last_ != nullptr && longest_ > longest_.zero();
+        if (cuts_off) {
             at(*last_).cut_off_own();
         }
         if (trouble || (answer.is_error() && !protocol::has_code(answer.text(), "WRONGTYPE"))) {
             here().keep(argv, last_slot_);
+        }
+        if (cuts_off) { // the original goes down with that connection
+            here().see_to_releases();
         }
         posted_.push_back({.answer = std::move(answer), .ec = trouble});
         ++sent_;

@@ -121,6 +121,7 @@ public:
                           std::optional<reply>& refusal) {
         refusal.reset();
         std::vector<const node*> sources;
+        const node* before = nullptr;
         auto enough_at = time_point::max();
         {
             const std::lock_guard guard{monitor_};
@@ -128,14 +129,15 @@ public:
                 return masters_[slot];
             }
             sources = sources_;
+            before = masters_[slot];
             if (masters_[slot] != nullptr) {
                 enough_at = Clock::now() + longest_search_;
             }
         }
-        why = "no node serves slot " + std::to_string(slot);
+        auto reason = "no node serves slot " + std::to_string(slot);
         bool is_known = false;
         for (const auto* const each : sources) {
-            is_known = learn(*each, deadline, stop, why, refusal);
+            is_known = learn(*each, deadline, stop, reason, refusal);
             if (!is_known) {
                 ask_last(*each);
             }
@@ -149,6 +151,13 @@ public:
         }
         const std::lock_guard guard{monitor_};
         is_stale_ = is_stale_ || !is_known;
+        if (is_known && masters_[slot] == before) {
+            // That node may be cut off, and out of date. So a majority takes turns; those that have failed stay at the end.
+            std::rotate(sources_.begin(), sources_.begin() + 1, sources_.begin() + std::ssize(sources_) / 2 + 1);
+        }
+        if (!is_known || masters_[slot] == nullptr) {
+            why = std::move(reason);
+        }
         return masters_[slot];
     }
 

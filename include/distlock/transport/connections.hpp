@@ -45,7 +45,7 @@ public:
         }
         if (idle_.empty()) {
             idle_.reserve(made_ + 1); // so that give_back() cannot fail
-            auto made = std::make_unique<conversation<Clock>>(to_.without_scripts());
+            auto made = std::make_unique<conversation<Clock>>(to_);
             ++made_;
             return made;
         }

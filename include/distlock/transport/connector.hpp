@@ -70,8 +70,8 @@ public:
         next_at_ = {};
     }
 
-    /// The next attempt begins with the next address.
-    void move_on() noexcept { ++first_; }
+    /// Called when a connection ends. If it was silent, the next attempt begins with the next address, otherwise with the first.
+    void note_end(bool was_silent) noexcept { first_ = was_silent ? first_ + 1 : 0; }
 
     /// Appends what poll(2) has to watch for this object.
     void watch(std::vector<pollfd>& entries) const {
@@ -88,6 +88,11 @@ private:
         next_at_ = {};
         if (to.path.empty()) {
             addresses_ = lookup_.find(to, until, why);
+            if (first_ > 0) { // a name server may change their order each time
+                std::ranges::sort(addresses_, [](const auto& a, const auto& b) {
+                    return std::memcmp(a.get(), b.get(), std::min(a.size, b.size)) < 0;
+                });
+            }
             return !addresses_.empty();
         }
         sockaddr_un address{};

@@ -52,6 +52,7 @@ public:
         one->asked_at = Clock::now();
         repeat_refused(one->asked_at);
         forget_releases(one->asked_at);
+        searched_for_ = one->is_release ? 0 : searched_for_;
         unsent_.push_back(std::move(one));
     }
     /// Removes a command that has not been sent, so that it never will be. It fails with errc::unreachable.
@@ -247,6 +248,10 @@ private:
         out_.clear();
         gone_ = 0;
         filled_at_ = Clock::now();
+        if (only_releases &&
+            searched_for_ == stream) { // after an outage thousands of commands wait, and each would search all of them
+            return;
+        }
         chain<question_type> waiting;
         constexpr std::size_t enough = 65'536;
         while (!unsent_.empty() && out_.size() < enough) {
@@ -270,6 +275,7 @@ private:
             next->was_sent_early = only_releases;
             asked_.push_back(std::move(next));
         }
+        searched_for_ = unsent_.empty() ? stream : 0;
         while (!waiting.empty()) {
             unsent_.push_front(waiting.take(*waiting.last()));
         }
@@ -277,8 +283,9 @@ private:
 
     calling_mutex<Clock>& monitor_;
     chain<question_type> unsent_;
-    chain<question_type> asked_;   // sent, but not answered
-    chain<question_type> refused_; // releases to be sent again
+    chain<question_type> asked_;     // sent, but not answered
+    chain<question_type> refused_;   // releases to be sent again
+    std::uint64_t searched_for_ = 0; // this stream has got all releases that were unsent
     bool is_demoted_ = false;
     bool keeps_releases_;
     chain<question_type> kept_; // carried out, but maybe unknown to the next master
