@@ -70,8 +70,8 @@ public:
         next_at_ = {};
     }
 
-    /// Called when a connection ends. If it was silent, the next attempt begins with the next address, otherwise with the first.
-    void note_end(bool was_silent) noexcept { first_ = was_silent ? first_ + 1 : 0; }
+    /// From now on, attempts begin with the next address.
+    void move_on() noexcept { ++first_; }
 
     /// Appends what poll(2) has to watch for this object.
     void watch(std::vector<pollfd>& entries) const {

@@ -38,8 +38,8 @@ public:
         return made;
     }
     void close() noexcept override {
-        if (socket_.is_open()) {
-            connector_.note_end(is_silent_); // a proxy that has lost its server still accepts connections
+        if (std::exchange(is_silent_, false)) { // a proxy that has lost its server still accepts connections
+            connector_.move_on();
         }
         socket_.close();
         connector_.give_up();
