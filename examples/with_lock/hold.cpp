@@ -71,7 +71,7 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
 }
 
 template <class Lock>
-void release(Lock& lock, const options& chosen) {
+distlock::release_outcome release(Lock& lock) {
     std::error_code ec;
     const auto give_up_at = std::min(lock.valid_until(), distlock::lease_clock::now() + 5s);
     auto outcome = lock.release(ec);
@@ -79,6 +79,11 @@ void release(Lock& lock, const options& chosen) {
         distlock::lease_clock::sleep_until(distlock::lease_clock::now() + 100ms);
         outcome = lock.release(ec);
     }
+    return outcome;
+}
+
+template <class Lock>
+void report(distlock::release_outcome outcome, const Lock& lock, const options& chosen) {
     switch (outcome) {
     case distlock::release_outcome::released:
         return;
@@ -91,32 +96,38 @@ void release(Lock& lock, const options& chosen) {
 }
 
 /// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives.
-void undo_attempts(distlock::pool<>& redis, const options& chosen, const std::stop_token& stop) {
+void undo_attempts(distlock::pool<>& redis, const options& chosen) {
     using clock = distlock::lease_clock;
     distlock::pool<>::borrower connection{redis};
-    const auto give_up_at = clock::now() + std::min<clock::duration>(chosen.ttl, 5s);
+    const auto give_up_at = clock::now() + std::min<clock::duration>(chosen.ttl, 6s); // longer than any time-out
     do {
         clock::sleep_until(clock::now() + 100ms); // first, because the newest commands do not count
         if (connection.settle_releases(clock::now() + 100ms)) {
             return;
         }
-    } while (clock::now() < give_up_at && !stop.stop_requested());
+    } while (clock::now() < give_up_at);
     complain(chosen, "an earlier attempt was not answered: the lock may stay taken until its ttl is over");
 }
 
 template <class Lock>
-int run_with(Lock& lock, const options& chosen, supervisor& command, const std::stop_token& stop) {
+int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervisor& command,
+             const std::stop_token& stop) {
     warn_of_nesting(chosen);
     bool acquired = false;
     try {
         acquired = acquire(lock, chosen, stop);
     } catch (const std::system_error&) {
         if (!stop.stop_requested()) {
+            undo_attempts(redis, chosen);
             throw;
         }
     }
-    if (!acquired) { // after a signal the supervisor has the exit code
-        return stop.stop_requested() ? command.wait() : chosen.conflict_exit_code;
+    if (!acquired && stop.stop_requested()) {
+        undo_attempts(redis, chosen);
+        return command.wait(); // after a signal the supervisor has the exit code
+    }
+    if (!acquired) {
+        return chosen.conflict_exit_code;
     }
     const auto pause = std::min<std::chrono::milliseconds>(chosen.ttl / 20, 1s);
     do {
@@ -124,11 +135,14 @@ int run_with(Lock& lock, const options& chosen, supervisor& command, const std::
             {.valid_until = lock.valid_until(), .lost = lock.lost(), .fence = chosen.permits == 0 ? lock.fence() : 0});
     } while (!command.ends_within(pause));
     if (command.has_given_up()) {
-        lock.unlock(); // now, because the supervisor may not end for as long as stderr blocks
+        release(lock); // now, because the supervisor may not end for as long as stderr blocks
         return command.wait();
     }
     const int code = command.wait();
-    release(lock, chosen);
+    report(release(lock), lock, chosen);
+    if (command.was_killed()) { // only now, because writing to stderr blocks if nobody reads it
+        complain(chosen, "the process that watches over the command was killed, so the command is killed too");
+    }
     return code;
 }
 
@@ -145,14 +159,7 @@ int hold(const options& chosen) {
                                         .owner = host_and_process(),
                                         .min_hold = chosen.min_hold,
                                         .watchdog = &watchdog};
-    const auto run = [&](auto lock) {
-        try {
-            return run_with(lock, chosen, command, signals.stop_token());
-        } catch (const std::system_error&) {
-            undo_attempts(redis, chosen, signals.stop_token());
-            throw;
-        }
-    };
+    const auto run = [&](auto lock) { return run_with(lock, redis, chosen, command, signals.stop_token()); };
     return chosen.shared        ? run(reader<distlock::pool<>>{redis, chosen.key, wanted})
            : chosen.permits > 0 ? run(distlock::semaphore{redis, chosen.key, chosen.permits, wanted})
                                 : run(distlock::redis_lock{redis, chosen.key, wanted});

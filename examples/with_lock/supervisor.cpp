@@ -89,8 +89,7 @@ int supervisor::wait() {
         signal_descendants({SIGKILL});
         usleep(10'000);
     }
-    // Only now, because writing to stderr blocks if nobody reads it.
-    std::cerr << "with_lock: the process that watches over the command was killed, so the command is killed too\n";
+    was_killed_ = true;
     return exit_code::trouble;
 }
 

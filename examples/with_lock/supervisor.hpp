@@ -29,10 +29,13 @@ public:
     bool has_given_up() const;
     /// Waits for its end. Returns the exit code: the command's or one of ours.
     int wait();
+    /// After wait(): true if somebody has killed it. Then wait() has killed the command.
+    bool was_killed() const { return was_killed_; }
 
 private:
     int socket_ = -1;
     pid_t process_ = -1;
+    bool was_killed_ = false;
 };
 
 } // namespace with_lock

@@ -258,8 +258,8 @@ full_stderr)
     dd if=/dev/zero of="$folder/err" bs=4096 oflag=nonblock 2>"$folder/dd" || true # until the pipe is full
     for victim in lock supervisor; do
         start_stubborn 4
-        [[ $victim == lock ]] || kill -KILL "$(<"$folder/supervisor")"
-        cli del job >"$folder/del"
+        if [[ $victim == lock ]]; then cli del job >"$folder/del"; else kill -KILL "$(<"$folder/supervisor")"; fi
+        eventually lock_is_free
         eventually gone "$(<"$folder/child")"
         kill -KILL "$pid" "$(<"$folder/supervisor")" 2>"$folder/kill" || true
     done
