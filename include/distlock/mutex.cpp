@@ -88,6 +88,8 @@ struct server_over final : shared_server, std::enable_shared_from_this<server_ov
 
 /// The mutex whose on_loss this thread is running.
 thread_local const distlock_mutex* told_of_loss = nullptr;
+/// This thread is in release(), whose result reports a loss. Its caller may hold something that on_loss needs.
+thread_local bool is_releasing = false;
 
 template <connection Conn>
 class mutex_over final : public distlock_mutex, observer {
@@ -123,13 +125,21 @@ public:
         }
         const auto give_up_at = std::min(its.lock->valid_until(), lease_clock::now() + std::chrono::seconds{5});
         std::error_code ec;
-        auto outcome = its.lock->release(ec);
-        while (ec &&
-               lease_clock::now() < give_up_at) { // the caller cannot try again, because it owns nothing afterwards
-            lease_clock::sleep_until(lease_clock::now() + std::chrono::milliseconds{100});
-            outcome = its.lock->release(ec);
-        }
-        return outcome == release_outcome::released;
+        const auto insist = [&](auto call) { // the caller cannot try again, because it owns nothing afterwards
+            auto result = call();
+            while (ec && ec != errc::not_held && lease_clock::now() < give_up_at) {
+                lease_clock::sleep_until(lease_clock::now() + std::chrono::milliseconds{100});
+                result = call();
+            }
+            return result;
+        };
+        // A release that has to be repeated cannot tell whether its first try has deleted the key, or the server has lost it. So ask first.
+        const bool was_ours = insist([&] {
+            const auto answer = its.lock->eval_if_held("return 1", {}, {}, ec);
+            ec = answer.is_error() ? errc::refused : ec;
+            return !ec;
+        });
+        return insist([&] { return its.lock->release(ec); }) == release_outcome::released && was_ours;
     }
     lease_clock::duration remaining() override {
         const auto& its = here_.get().shared;
@@ -176,6 +186,9 @@ private:
                 .observe = on_loss_ != nullptr ? this : nullptr};
     }
     void lost(std::string_view /*key*/, loss_reason why) override {
+        if (is_releasing) {
+            return;
+        }
         const auto* const before = std::exchange(told_of_loss, this);
         on_loss_(with_, static_cast<int>(why));
         told_of_loss = before;
@@ -370,7 +383,10 @@ void distlock_unlock(distlock_mutex* mutex) noexcept {
 }
 int distlock_release(distlock_mutex* mutex) noexcept {
     distlock_failure ignored;
-    return guarded(ignored, [mutex] { return mutex->release() ? 1 : 0; });
+    is_releasing = true;
+    const bool was_ours = guarded(ignored, [mutex] { return mutex->release(); });
+    is_releasing = false;
+    return was_ours ? 1 : 0;
 }
 std::int64_t distlock_remaining_ns(distlock_mutex* mutex) noexcept {
     distlock_failure ignored;

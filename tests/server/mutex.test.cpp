@@ -6,6 +6,7 @@
 
 #include "support/certificates.hpp"
 #include "support/eventually.hpp"
+#include "support/fault_proxy.hpp"
 #include "support/net.hpp"
 #include "support/redis_server.hpp"
 #include "support/sentinel.hpp"
@@ -100,7 +101,9 @@ TEST(MutexEnd, is_soon_even_if_a_server_that_hangs_takes_no_more_releases) {
 TEST(MutexRelease, says_whether_the_mutex_was_ours_until_then) {
     const redis_server there;
     server redis{there.url_unix()};
-    mutex orders{redis, "orders"};
+    mutex_options how;
+    how.on_loss = [](loss_reason) { ADD_FAILURE() << "the caller may hold what this needs"; };
+    mutex orders{redis, "orders", how};
     EXPECT_FALSE(orders.release());
     orders.lock();
     there.connect_admin().command({"DEL", "orders"});
@@ -122,6 +125,17 @@ TEST(MutexRelease, tries_again_while_the_server_refuses) {
         asked.command({"CONFIG", "SET", "min-replicas-to-write", "0"});
     }};
     EXPECT_TRUE(orders.release());
+}
+
+TEST(MutexRelease, is_false_if_the_server_has_lost_the_mutex_and_the_first_try_is_not_answered) {
+    const redis_server there;
+    fault_proxy proxy{there};
+    server redis{proxy.url_unix()};
+    mutex orders{redis, "orders"};
+    orders.lock();
+    there.connect_admin().command({"DEL", "orders"});
+    proxy.on(at_command::word("EVAL"), fault::lose_request());
+    EXPECT_FALSE(orders.release());
 }
 
 } // namespace
