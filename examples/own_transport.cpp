@@ -9,6 +9,7 @@
 
 #include <poll.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -68,6 +69,9 @@ public:
 
     /// Optional: the same for a command that blocks at the server.
     reply await(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
+        if (std::exchange(process_, getpid()) != getpid()) {
+            drop(); // a forked child must not use its parent's connection
+        }
         bool fine = context_ || connect(deadline);
         ec = fine ? errc::unknown_outcome : errc::unreachable; // until an answer comes
         std::vector<const char*> words;
@@ -119,6 +123,7 @@ private:
     }
 
     int port_;
+    pid_t process_ = getpid();
     std::unique_ptr<redisContext, freed> context_;
 };
 

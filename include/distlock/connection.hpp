@@ -25,6 +25,7 @@ namespace distlock {
 /// - After setting `ec`, reconnect before the next command (with AUTH and SELECT), so that a late reply is never taken for its answer.
 ///   Also have the server close the old connection (CLIENT KILL). Otherwise an attempt that was delayed there can arrive after its undoing, and keep a
 ///   free lock taken for its ttl.
+/// - In a forked child, make a new connection. Otherwise parent and child get each other's replies, and two may own a lock.
 /// - Only one thread at a time uses it.
 ///
 /// Optional members:

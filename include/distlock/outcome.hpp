@@ -7,8 +7,8 @@ namespace distlock {
 
 /// The outcome of a release.
 enum class release_outcome : std::uint8_t {
-    /// The key held our token and was deleted. This is also the result if the first try was not answered and the second one finds the key
-    /// gone, or finds another owner before our lease is over. (That is wrong if somebody has deleted the key by hand.)
+    /// The key held our token and was deleted. This is also the result if the first try, within the lease, was not answered and the second one
+    /// finds the key gone, or finds another owner before our lease is over. (That is wrong if the server has lost the key, or somebody has deleted it.)
     released,
     /// The key was gone already: the lease had run out, or somebody deleted the key.
     expired,

@@ -45,7 +45,8 @@ struct pass_options {
 ///     distlock::redis_lock lock{redis, "orders:42", {.watchdog = &watchdog}};
 ///     distlock::process_lock shared{lock};      // std::lock_guard guard{shared}; in any thread
 ///
-/// In an outage, when lock() gives up in one thread, it also fails in the threads that have been waiting for this lock meanwhile.
+/// In an outage, when lock() gives up in one thread, it also fails in the threads that have been waiting for this lock meanwhile. Behind a
+/// timed wait, its give_up_after only begins when that wait has ended.
 ///
 /// The threads have one place in the server's line together. A thread that gives up leaves it to the next one that has a second left, or
 /// else to the one with most time. An observer is told how long they have waited together.

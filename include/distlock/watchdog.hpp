@@ -37,7 +37,7 @@ namespace distlock {
 /// The connection has to reconnect by itself, which a hiredis_ref does not. Over one without `send` (connection.hpp), each renewal takes a round trip
 /// of its own, and all of them have to fit into a third of the ttl.
 ///
-/// In a forked child the first lock starts a new thread with a connection of its own, if the transport has
+/// In a forked child the first lock starts a new thread, which connects anew, if the transport has
 /// `another()` (connection.hpp). Otherwise locking fails with errc::invalid_argument.
 template <connection Conn, threading_clock Clock = lease_clock>
 class watchdog final : public renewer {
@@ -160,8 +160,11 @@ private:
             return *inherited;
         }
         if constexpr (requires { new Conn(std::as_const(inherited->conn).another()); }) {
+            // Our own connections start anew in a child by themselves. Go on sharing such a one, because the locks leave their releases there.
             auto fresh =
-                std::make_unique<core>(std::unique_ptr<Conn>{new Conn(std::as_const(inherited->conn).another())});
+                detail::exchange<Conn>::settles_releases && !inherited->own
+                    ? std::make_unique<core>(nullptr, &inherited->conn)
+                    : std::make_unique<core>(std::unique_ptr<Conn>{new Conn(std::as_const(inherited->conn).another())});
             if (core_.compare_exchange_strong(inherited, fresh.get())) {
                 return *fresh.release();
             }

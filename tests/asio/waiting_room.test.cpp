@@ -47,6 +47,7 @@ protected:
         const std::string& name, std::optional<lease_clock::duration> patience, std::function<void()> meets = [] {}) {
         const auto who = std::make_shared<room::waiter>();
         who->question = "k";
+        who->keys = keys;
         who->ask = [this, name, meets = std::move(meets)](const room::waiter&, const failure* others) {
             asked += others != nullptr ? '!' + name : name;
             meets();
@@ -62,6 +63,7 @@ protected:
     job_queue loop;
     room all{loop};
     std::string asked;
+    const char* keys = "k";
     failure result;       // of the next one that asks
     std::stop_token stop; // of the next one that enters
     std::chrono::milliseconds gives_up_after = 10s;
@@ -109,7 +111,7 @@ TEST_F(WaitingRoom, only_untimed_waits_give_up_together_and_not_with_one_that_wa
             enter("b", 1min);
             enter("c", std::nullopt);
             loop.time += 10s;
-            result.ec = errc::unknown_outcome;
+            result.ec = is_cancelled ? errc::unknown_outcome : errc::not_replicated;
             if (is_cancelled) {
                 cancel.request_stop();
             }
@@ -121,6 +123,17 @@ TEST_F(WaitingRoom, only_untimed_waits_give_up_together_and_not_with_one_that_wa
     EXPECT_EQ(after_a_failure(true), "abc");
     gives_up_after = std::chrono::milliseconds::max();
     EXPECT_EQ(after_a_failure(false), "abc");
+}
+
+TEST_F(WaitingRoom, a_waiter_for_other_keys_keeps_its_turn_and_asks_for_itself) {
+    enter("a", std::nullopt, [&] {
+        keys = "k and z";
+        enter("b", std::nullopt);
+        loop.time += 10s;
+        result.ec = errc::refused;
+    });
+    loop.run();
+    EXPECT_EQ(asked, "ab");
 }
 
 } // namespace

@@ -8,6 +8,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <chrono>
 #include <deque>
 #include <span>
@@ -253,12 +254,12 @@ TEST_F(Election, still_rises_in_rank_after_it_was_paused_during_a_grant) {
     EXPECT_EQ(masters.ranks.back(), 4096);
 }
 
-TEST_F(Election, keeps_its_place_for_a_second_at_most_however_seldom_it_asks) {
+TEST_F(Election, takes_no_place_if_it_pauses_for_over_a_second) {
     elected_lock slow{masters, {}, 3200ms};
     masters.plan = {busy, busy, granted, done};
     slow.lock();
-    EXPECT_EQ(masters.log, (lines{first_question, "acquire for 1000, rank 3200 for 1000",
-                                  "acquire for 1000, rank 6400 for 1000", confirmation}));
+    EXPECT_EQ(masters.log, (lines{first_question, "acquire for 1000, rank -1 for 1000",
+                                  "acquire for 1000, rank -1 for 1000", confirmation}));
 }
 
 TEST_F(Election, keeps_no_place_while_it_reaches_no_quorum) {
@@ -266,6 +267,17 @@ TEST_F(Election, keeps_no_place_while_it_reaches_no_quorum) {
     lock.lock();
     EXPECT_EQ(masters.log.at(2), "give back, rank -1 for 250");
     EXPECT_EQ(masters.ranks, (std::vector{-1, 48, -1, 96}));
+}
+
+TEST_F(Election, begins_its_wait_anew_if_the_votes_stay_split) {
+    masters.plan = {busy};
+    for (int i = 0; i < 24; ++i) {
+        masters.plan.insert(masters.plan.end(), {split, done});
+    }
+    masters.plan.insert(masters.plan.end(), {granted, done});
+    lock.lock();
+    EXPECT_EQ(std::ranges::max(masters.ranks), 592);
+    EXPECT_EQ(std::ranges::count(masters.log, "give back, rank -1 for 250"), 2);
 }
 
 TEST_F(Election, does_not_count_a_pause_as_time_without_an_answer) {

@@ -53,6 +53,7 @@ public:
     bool watches() const noexcept { return watched != nullptr; }
 
     bool fails = false;
+    int undos = 0;
     detail::renewal* watched = nullptr;
     std::vector<std::string> log;
 
@@ -76,6 +77,7 @@ private:
             with_.log.emplace_back("add");
             with_.watched = &renewal_;
         }
+        void look_after_undo() override { ++with_.undos; }
         void stop() override {
             if (with_.watched == &renewal_) { // otherwise stop() does nothing, as promised
                 with_.log.emplace_back("remove");

@@ -294,7 +294,8 @@ TEST_F(Pacing, three_grants_without_replicas_are_an_outage_however_long_the_line
     auto it = made(for_ever);
     for (int i = 1; i <= 3; ++i) {
         busy(it, t0 + i * 1min, 0s);
-        it.not_replicated(t0 + i * 1min);
+        it.granted_in_vain(t0 + i * 1min);
+        it.granted_in_vain(t0 + i * 1min); // the same hiccup
         EXPECT_EQ(it.after_trouble(t0 + i * 1min, 0).has_value(), i < 3);
     }
 }

@@ -119,6 +119,13 @@ TEST_F(Release, refused_is_unknown_with_the_servers_words) {
     EXPECT_EQ(lock.release(ec), release_outcome::released);
 }
 
+TEST_F(Release, a_second_try_does_not_take_a_lease_that_was_over_for_released) {
+    manual_clock::advance(1h);
+    redis.expect(del(same_as(token))).fails(errc::unknown_outcome);
+    redis.expect(del(same_as(token))).answers(gone());
+    EXPECT_EQ(lock.release(ec), release_outcome::unknown);
+}
+
 // Other lock libraries have got this wrong: a demoted master was asked again and again.
 TEST_F(Release, case_60_a_read_only_server_is_not_asked_again_on_the_same_stream) {
     redis.expect(del(same_as(token))).answers(reply::error("READONLY You can't write against a read only replica."));

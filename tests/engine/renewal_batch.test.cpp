@@ -58,6 +58,16 @@ TEST_F(RenewalBatchPipelined, sends_all_in_half_of_the_time_before_it_reads_a_re
     EXPECT_EQ(redis.calls().back().deadline, begun + 500ms);
 }
 
+struct pipeline_with_sentinels : scripted_pipeline {
+    static bool may_move() { return true; }
+};
+using RenewalBatchWithSentinels = batch_test<pipeline_with_sentinels>;
+
+TEST_F(RenewalBatchWithSentinels, searches_only_once_for_a_master_that_is_down) {
+    expect_renewal("a").fails(errc::unreachable);
+    EXPECT_EQ(send(), confirmed_and_missed(0, 3));
+}
+
 TEST_F(RenewalBatchPipelined, skips_leases_that_need_no_renewal_and_counts_each_batch_by_itself) {
     make_needless(b);
     expect_renewal("a");

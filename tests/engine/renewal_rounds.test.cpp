@@ -233,6 +233,28 @@ TEST_F(RenewalRounds, a_new_lease_does_not_cut_short_a_wait_that_has_not_begun) 
     EXPECT_EQ(server.limits.back(), 1968 / 2);
 }
 
+// Otherwise, after the server has become slower, a stream of unlocks would end every batch before its answers.
+TEST_F(RenewalRounds, each_removal_that_ends_a_batch_makes_the_next_one_more_patient) {
+    server.delays["a"] = hangs;
+    for (const auto waits : {50, 100, 200, 400, 800, 1000, 1000}) {
+        auto& a = add("a");
+        run_until(milliseconds{elapsed_ms()} + 10s);
+        const auto before = elapsed_ms();
+        remove(a);
+        EXPECT_EQ(elapsed_ms() - before, waits);
+    }
+}
+
+TEST_F(RenewalRounds, a_warning_waits_for_an_answer_that_takes_as_long_as_usual) {
+    server.delays["a"] = 150ms;
+    add("a");
+    run_until(19s);
+    add("b", {.ttl = 3s, .max_hold = 3s, .danger_zone = 1900ms, .observe = &owner});
+    run_until(20500ms);
+    EXPECT_EQ(rounds.counters().misses, 0U);
+    EXPECT_EQ(owner.notes.back(), "endangered at 20150");
+}
+
 TEST_F(RenewalRounds, do_not_warn_if_the_reply_comes_before_the_danger_zone) {
     server.delays["a"] = 200ms;
     add("a", {.ttl = 3s, .danger_zone = 1700ms, .observe = &owner});

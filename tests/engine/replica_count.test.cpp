@@ -53,6 +53,20 @@ TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_i
     EXPECT_EQ(ec, errc::not_replicated);
 }
 
+TEST_F(ReplicaCount, grants_that_come_too_late_end_a_wait_in_the_same_way) {
+    pipelined_lock brief{redis, "k", {.ttl = 90ms}};
+    for (int i = 0; i < 3; ++i) {
+        redis.expect_any("SET").answers(reply::nil()).after(6s);
+        if (i < 2) {
+            redis.expect(ask()).answers(held_for(90));
+        }
+        redis.expect_any("SET").after(100ms);
+        redis.expect(del(any())).answers(yes());
+    }
+    brief.lock(ec);
+    EXPECT_EQ(ec, errc::lease_too_short);
+}
+
 TEST_F(ReplicaCount, does_not_matter_for_a_busy_lock) {
     redis.expect(set(any())).answers(reply::nil());
     redis.expect(wait()).answers(reply::integer(0));

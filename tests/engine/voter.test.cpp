@@ -292,6 +292,15 @@ TEST_F(Voter, tries_four_times_to_restore_a_key_that_waiters_take_and_give_back)
     EXPECT_EQ(master.sent(), 1U + 4U);
 }
 
+TEST_F(Voter, does_not_use_up_the_lease_with_tries_at_a_slow_master) {
+    ask(extension, not_ours);
+    manual_clock::advance(250ms);
+    EXPECT_TRUE(voter.restore(extension));
+    master.answers(no_key);
+    voter.go_on(extension);
+    EXPECT_FALSE(voter.restore(extension));
+}
+
 TEST_F(Voter, restores_only_a_key_that_is_missing_in_this_round) {
     ask(extension, no_key);
     for (const auto& answer : std::vector<std::optional<reply>>{std::nullopt, done}) {

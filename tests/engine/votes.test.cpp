@@ -139,6 +139,12 @@ TEST_F(Votes, against_are_a_result_only_if_most_have_answered) {
     EXPECT_EQ(ec, errc::unknown_outcome);
 }
 
+TEST_F(Votes, are_a_refusal_that_passes_unless_the_lasting_ones_rule_out_a_majority) {
+    const std::pair loading{state::refused, reply::error("LOADING")};
+    EXPECT_EQ(merged(acquire, of({refused(), loading, yes()})), reply::error("LOADING (the table)"));
+    EXPECT_EQ(merged(acquire, of({loading, refused(), refused()})), reply::error("NOPERM (the table)"));
+}
+
 TEST_F(Votes, are_a_refusal_only_if_it_rules_out_a_majority) {
     EXPECT_FALSE(merged(acquire, of({no(), refused(), silent()})).is_error()) << "the lock may be free later";
     ec.clear();

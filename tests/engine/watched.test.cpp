@@ -393,5 +393,17 @@ TEST_F(Watched, stays_through_eval_if_held) {
     expect_release();
 }
 
+TEST_F(Watched, the_watchdog_looks_after_what_an_unanswered_command_may_have_left) {
+    expect_busy_and_asks(redis);
+    EXPECT_FALSE(lock.try_lock());
+    for (const int unanswered : {0, 1}) {
+        acquire_and_wait();
+        watchdog.renew_in_vain(unanswered == 1 ? errc::unknown_outcome : errc::unreachable);
+        expect_release();
+        lock.unlock();
+        EXPECT_EQ(watchdog.undos, unanswered);
+    }
+}
+
 } // namespace
 } // namespace distlock::test

@@ -42,6 +42,7 @@ public:
         std::string_view question;                ///< the key, and what else decides whether it gets the lock
         std::chrono::milliseconds gives_up_after; ///< if the server does not answer; part of the question
         std::optional<time_point> deadline;       ///< then it asks the server once more itself
+        std::string_view keys{};                  ///< if it needs further keys, its failures may be due to those
 
         std::optional<time_point> since{}; ///< when it began to wait here
         std::stop_token stop{};
@@ -83,11 +84,11 @@ private:
         auto& others = at->second;
         // When the server is unreachable, all that have waited long enough give up together, and not one after the other. Timed waits go on
         // until their deadlines.
-        const bool has_given_up =
-            !who.deadline && !who.stop.stop_requested() &&
-            (met.ec == errc::unreachable || met.ec == errc::unknown_outcome || met.ec == errc::refused);
-        const auto is_due = [this](const auto& each) {
-            return !each->deadline &&
+        const bool has_given_up = !who.deadline && !who.stop.stop_requested() &&
+                                  (met.ec == errc::unreachable || met.ec == errc::unknown_outcome ||
+                                   met.ec == errc::refused || met.ec == errc::not_replicated);
+        const auto is_due = [&](const auto& each) {
+            return !each->deadline && (each->keys == who.keys || met.ec != errc::refused) &&
                    std::chrono::floor<std::chrono::milliseconds>(on_.now() - *each->since) >= each->gives_up_after;
         };
         while (has_given_up && std::ranges::any_of(others, is_due)) {

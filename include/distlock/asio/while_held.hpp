@@ -41,6 +41,7 @@ struct when_done_or_lost {
 /// watchdog, which renews the lease. Throws what async_lock() and `work` throw. The lock has to live until this ends.
 ///
 /// If several threads run the io_context, call this on a strand: Asio cannot cancel work that is running in another thread.
+/// The lease is no longer watched after the caller was cancelled, even if `work` ignores that, or after `work` has released the lock.
 template <class AsioLock>
     requires requires(AsioLock& lock) { lock.async_lost(detail::net::use_awaitable); }
 detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<void> work) {

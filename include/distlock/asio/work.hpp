@@ -59,9 +59,11 @@ struct asio_state {
         : server{std::move(over)}
         , is_shared{is_for_several}
         , gives_up_after{options.give_up_after}
-        , asks_for{std::to_string(options.replicas) + ' ' + std::to_string(gives_up_after.count()) +
-                   (text_of(what) + ...)}
-        , lock{server->conn, std::move(what)..., std::move(options)} {}
+        , asks_for{std::to_string(options.replicas) + ' ' + std::to_string(gives_up_after.count()) + ' '}
+        , keys{(text_of(what) + ...)}
+        , lock{server->conn, std::move(what)..., std::move(options)} {
+        asks_for += lock.key();
+    }
 
     static std::string text_of(std::int64_t permits) { return ' ' + std::to_string(permits); }
     static std::string text_of(const std::string& key) { return text_of(std::ssize(key)) + ' ' + key; }
@@ -76,7 +78,8 @@ struct asio_state {
     const std::shared_ptr<server_type> server;
     const bool is_shared; // several owners can hold the lock at once
     const std::chrono::milliseconds gives_up_after;
-    std::string asks_for; // the keys, behind the options that decide when the lock counts or is given up
+    std::string asks_for;   // the first key, behind the options that decide when the lock counts or is given up
+    const std::string keys; // all of them
     engine lock;
     fiber_clock::monitor turn{};            // held by the operation that is running
     fiber_clock::monitor lease{};           // notified when the lease is released or its end changes
@@ -142,7 +145,8 @@ struct asio_work {
                 };
                 return conclude<Results...>(its, *op, work, others);
             };
-            const std::shared_ptr<waiter> me{new waiter{ask, its->asks_for, its->gives_up_after, limit.deadline}};
+            const std::shared_ptr<waiter> me{
+                new waiter{ask, its->asks_for, its->gives_up_after, limit.deadline, its->keys}};
             // Owners that can share the lock ask the server at once, and do not wait for each other's answers. Nor does the owner itself
             // wait for its error, because the others wait for the owner.
             if (limit.waits && limit.is_valid() && !limit.shares && !its->is_shared && !its->lock.owns_lock()) {

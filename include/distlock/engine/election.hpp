@@ -75,6 +75,14 @@ private:
     outcome vote(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) {
         const auto met = base::attempt(pace, stop, ec);
         is_cut_off_ = ec && ec != errc::lease_too_short;
+        // Rivals give their votes back within a moment. If the votes stay split, a master has an old key, and others may reach more masters than we do.
+        const auto now = Clock::now();
+        split_since_ =
+            met == outcome::busy && this->server_.is_split() ? std::min(split_since_, now) : time_point::max();
+        if (split_since_ < now - 2 * moment_) {
+            is_cut_off_ = true;
+            wants_it_since_ = split_since_ = now;
+        }
         return met;
     }
 
@@ -122,6 +130,7 @@ private:
         // A call right after one that gave up continues that wait, so that a loop of short waits rises in rank too.
         if (is_first && now - asked_at_ > moment_) {
             wants_it_since_ = pace.begun();
+            split_since_ = time_point::max();
         }
         asked_at_ = now;
         // Long enough for the next question, or the confirmation. The others lose this time if we die, or if our retry policy makes a long pause.
@@ -131,7 +140,9 @@ private:
         const auto gap = std::clamp(since_last, two_answers, longest_pause + 2 * two_answers);
         moment_ = std::min(gap, std::max(longest_pause, 2 * moment_)) + milliseconds{200};
         rank_ = -1;
-        if (is_waiting_ && !is_cut_off_) {
+        const bool is_back_in_time =
+            since_last <= gap + milliseconds{200}; // else a place would only keep the lock idle
+        if (is_waiting_ && !is_cut_off_ && is_back_in_time) {
             has_place_ = true;
             // The longer we wait, the higher our rank. It rises in steps, so that all masters can hear of it and grant the lock before the next one.
             constexpr std::uint64_t longest_step = 4096; // a very slow answer rather means that this process was paused
@@ -184,6 +195,7 @@ private:
     bool is_deciding_ = false; // see attempt()
     time_point asked_at_{};    // when we last asked; reset when we get the lock
     time_point wants_it_since_{};
+    time_point split_since_ = time_point::max();
     std::string name_;       // under which we wait; a new one after each grant
     bool has_place_ = false; // the masters may keep the lock for us
     // While the caller waits:

@@ -117,7 +117,9 @@ private:
                     command.send_whole_text();
                 }
                 each.is_asked = true;
-                each.ticket = server_.post(command, unless_hurried(sent_by), ec);
+                if (ec != errc::unreachable || !may_move()) { // else each lease would ask the sentinels again
+                    each.ticket = server_.post(command, unless_hurried(sent_by), ec);
+                }
                 if (ec) {
                     no_answer(each, ec);
                 }

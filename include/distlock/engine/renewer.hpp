@@ -39,7 +39,7 @@ public:
     /// Stops renewing it. Waits until a renewal in progress is finished, unless the renewer's own thread calls this. Does nothing if it
     /// was not started.
     virtual void stop() = 0;
-    /// Called when the lock has left it to its connection to undo a failed attempt. The renewer may see to it that this gets done.
+    /// Called when the lock has left it to its connection to undo an attempt or extension without an answer. The renewer may see to it that this gets done.
     virtual void look_after_undo() {}
 
 protected:

@@ -53,6 +53,7 @@ public:
         code_ = round_code_ = command.code();
         was_told_ = false;
         rejoins_ = 0;
+        begun_ = Clock::now();
     }
 
     /// Sends the command and reads the reply as far as that is possible now.
@@ -95,7 +96,8 @@ public:
         constexpr int most =
             4; // a waiter takes this master's vote and gives it back, so the key is only free half of the time
         constexpr const auto* rejoin = &protocol::redlock::rejoin_script;
-        if (vote_.is == vote::state::no && rejoins_ < most) {
+        constexpr std::chrono::milliseconds longest{250}; // the lease is running
+        if (vote_.is == vote::state::no && rejoins_ < most && (rejoins_ == 0 || Clock::now() - begun_ < longest)) {
             ++rejoins_;
             code_ = rejoin;
             send(extension);
@@ -250,6 +252,7 @@ private:
     const duration patience_;
     readiness readiness_ = readiness::now; // what the connection said last
     duration waited_for_{0};
+    time_point begun_{}; // this round
     time_point asked_at_{};
     time_point owes_since_{}; // since when it owes us the next reply
     std::uint64_t ticket_ = 0;

@@ -5,6 +5,7 @@
 #include "distlock/protocol/command.hpp"
 #include "distlock/protocol/holder.hpp"
 #include "distlock/protocol/redlock.hpp"
+#include "distlock/protocol/server_errors.hpp"
 #include "distlock/reply.hpp"
 
 #include <algorithm>
@@ -90,8 +91,7 @@ public:
         }
         // A master that finds the lock busy may grant it later.
         if (size() - (grants ? 0 : no) - refused < needed() && (grants || yes == 0 || names_holder(asked))) {
-            const auto first = std::ranges::find(all, vote::state::refused, &vote::is);
-            return reply::error(first->answer.text() + " (" + table + ')');
+            return reply::error(deciding_refusal().answer.text() + " (" + table + ')');
         }
         // A release is done once most masters have answered, whatever they answered. Masters that cannot hold the lock need not answer.
         const bool is_known = yes + no >= needed() || (yes + no > 0 && std::ranges::none_of(all, &vote::may_hold));
@@ -151,6 +151,18 @@ private:
             const auto* const others = holder(other);
             return its != nullptr && others != nullptr && *its == *others;
         }));
+    }
+
+    /// Returns a refusal that passes by itself, unless the lasting ones alone rule out a majority. There has to be a refusal.
+    const vote& deciding_refusal() const {
+        const auto lasts = [](const vote& each) {
+            return each.is == vote::state::refused &&
+                   protocol::remedy_for(each.answer.text()) == protocol::remedy::report;
+        };
+        const auto passing = std::ranges::find_if(
+            all, [&](const vote& each) { return each.is == vote::state::refused && !lasts(each); });
+        const bool is_hopeless = size() - static_cast<std::size_t>(std::ranges::count_if(all, lasts)) < needed();
+        return passing == all.end() || is_hopeless ? *std::ranges::find_if(all, lasts) : *passing;
     }
 
     reply common_answer(const protocol::command& asked) {
