@@ -57,6 +57,16 @@ reply converted(const redisReply& answer) {
     }
 }
 
+void append(redisContext& to, std::span<const std::string_view> argv) {
+    std::vector<const char*> words;
+    std::vector<std::size_t> sizes; // so that a key or a token may hold any octet
+    for (const auto word : argv) {
+        words.push_back(word.data());
+        sizes.push_back(word.size());
+    }
+    redisAppendCommandArgv(&to, static_cast<int>(argv.size()), words.data(), sizes.data());
+}
+
 class own_transport {
 public:
     explicit own_transport(int port)
@@ -64,24 +74,14 @@ public:
 
     reply execute(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
         // A connection can die silently, so give up early enough for the lock to try a new one.
-        return await(argv, std::min(deadline, lease_clock::now() + std::chrono::seconds{1}), ec);
-    }
-
-    /// Optional: the same for a command that blocks at the server.
-    reply await(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
+        deadline = std::min(deadline, lease_clock::now() + std::chrono::milliseconds{1500});
         if (std::exchange(process_, getpid()) != getpid()) {
             drop(); // a forked child must not use its parent's connection
         }
         bool fine = context_ || connect(deadline);
         ec = fine ? errc::unknown_outcome : errc::unreachable; // until an answer comes
-        std::vector<const char*> words;
-        std::vector<std::size_t> sizes; // so that a key or a token may hold any octet
-        for (const auto word : argv) {
-            words.push_back(word.data());
-            sizes.push_back(word.size());
-        }
         if (fine) {
-            redisAppendCommandArgv(context_.get(), static_cast<int>(argv.size()), words.data(), sizes.data());
+            append(*context_, argv);
         }
         for (int sent = 0; fine && sent == 0;) {
             fine = ready(POLLOUT, deadline) && redisBufferWrite(context_.get(), &sent) == REDIS_OK;
