@@ -6,7 +6,7 @@ file(GLOB sources CONFIGURE_DEPENDS *.cpp)
 add_executable(benchmarks ${sources})
 target_link_libraries(benchmarks PRIVATE distlock_test_support benchmark::benchmark distlock_developer distlock_asio distlock::mutex)
 
-# What `bench/run --peers` measures besides: its programs are in Python and load this.
+# The module that the Python programs of `bench/run --peers` load.
 add_library(distlock_peers MODULE peers/native.cpp)
 target_link_libraries(distlock_peers PRIVATE distlock::hiredis distlock_developer)
 find_package(redis++ QUIET)

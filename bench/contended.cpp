@@ -72,7 +72,7 @@ struct findings {
 /// State that the owners of the lock share. The lock guards it, but it is atomic because the compiler does not know
 /// that.
 struct blackboard {
-    clock::time_point end{}; // one for all, so that no thread waits for others that have finished
+    clock::time_point end{}; // the same for all threads, so that none waits for others that have finished
     std::atomic<int> inside{0};
     std::atomic<int> last_owner{-1};
     std::atomic<clock::time_point> given_back{};

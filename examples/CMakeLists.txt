@@ -3,7 +3,7 @@
 # Every examples/*.cpp is a program, and so is every folder with *.cpp in it, each named after the file or the folder.
 # They use the library as any program would.
 
-# What some of them need besides: packages, with their Debian packages, and targets.
+# Extra dependencies of some examples: CMake packages (each with its Debian package) and targets.
 set(asio_server_targets distlock_asio)
 set(fenced_table_packages SQLite3 libsqlite3-dev)
 set(fenced_table_targets SQLite::SQLite3)

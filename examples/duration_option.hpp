@@ -13,7 +13,7 @@
 #include <system_error>
 #include <utility>
 
-/// Options of a command line that take a duration with its unit: 500ms, 10s, 2min, 1h.
+/// Command-line options that take a duration with a unit: 500ms, 10s, 2min, 1h.
 namespace duration_option {
 
 using std::chrono::milliseconds;

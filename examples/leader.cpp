@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 //
-// leader [URL]: one of any number of these programs is the leader. When it ends or loses its lease, another one takes over.
+// leader [URL]: start any number of these programs, and one becomes the leader. When it ends or loses its lease,
+// another one takes over.
 #include <distlock/distlock.hpp>
 #include <distlock/pool.hpp>
 

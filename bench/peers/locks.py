@@ -11,11 +11,11 @@ import time
 
 
 class Lock:
-    """Made with (address of its server, key, seconds of a lease). lock() waits for the lock. unlock() gives it back; it is False when
-    the owner learns that it had lost the lock before."""
+    """Constructed from the server's address, the key and the lease in seconds. lock() waits for the lock. unlock()
+    releases it, and returns False if the owner finds that it had already lost the lock."""
 
     server = "redis-server"
-    module = package = None  # of Python, and the Debian package that has it
+    module = package = None  # the Python module, and the Debian package that provides it
 
     @classmethod
     def is_there(cls):
@@ -93,8 +93,8 @@ class SetnxExpire(Recipe):
 
 
 class Getset(Recipe):
-    """The key holds the time at which the lease ends, by the owner's clock. Who finds it past sets a new one, and owns the lock if
-    nobody else was faster."""
+    """The key holds the time at which the lease ends, by the owner's clock. A client that finds this time in the past
+    sets a new one, and owns the lock if nobody else was faster."""
 
     name = "GETSET of timestamps"
 

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
-"""measure.py <folder of unpacked packages> [<name of a lock>...]: the table of all locks, or of those named. Everything in it is
-what happened in this run, to processes that were stopped, killed or given another clock."""
+"""measure.py <folder of unpacked packages> [<name of a lock>...]: prints a table that compares all locks, or the named
+ones. Every entry is observed in this run, on processes that are stopped, killed or given a different clock."""
 
 import contextlib
 import itertools
@@ -19,7 +19,7 @@ import time
 from locks import LOCKS, Recipe
 from servers import SERVERS, Missing
 
-LEASE = 3  # seconds. memcached counts whole ones, and may end a lease up to one second early
+LEASE = 3  # seconds. memcached counts whole seconds, and may end a lease up to one second early
 WAITERS = 8
 LOOPS = 4
 keys = (f"peers-{number}" for number in itertools.count())
@@ -37,7 +37,7 @@ class Worker:
         self.process.stdin.flush()
 
     def answer(self, seconds=60.0):
-        """None: there was none in this time."""
+        """Returns None if no answer arrives in time."""
         if not select.select([self.process.stdout], [], [], max(0, seconds))[0]:
             return None
         line = self.process.stdout.readline()
@@ -52,7 +52,7 @@ class Worker:
 
 @contextlib.contextmanager
 def workers(count, kind, address, **environment):
-    """So many processes for one new lock, and one more if an environment is given: with that."""
+    """Starts `count` processes that share a new lock. If an environment is given, starts one more process with it."""
     key = next(keys)
     started = [Worker(kind, address, key) for _ in range(count)]
     if environment:
@@ -73,7 +73,8 @@ def free_cycle(kind, address):
 
 
 def hand_off(kind, address, folder):
-    """The mean, and the longest wait. No median: where all poll at a fixed pace it is nothing or a whole pause, by chance."""
+    """Returns the mean hand-off time and the longest wait. The median would be useless: if all workers poll at a fixed
+    pace, it is either zero or a whole pause, by chance."""
     board = pathlib.Path(folder, "board")
     board.write_bytes(bytes(16))
     with workers(WAITERS + 1, kind, address) as all_of_them:
@@ -84,7 +85,8 @@ def hand_off(kind, address, folder):
 
 
 def in_a_loop(kind, address):
-    """The least share of LOOPS workers, where an even one is 100 %, and the longest wait of all."""
+    """Returns the smallest share of turns that any of LOOPS workers got (an even share is 100 %), and the longest
+    wait."""
     with workers(LOOPS, kind, address) as all_of_them:
         for worker in all_of_them:
             worker.tell("loop", 5)
@@ -93,7 +95,8 @@ def in_a_loop(kind, address):
 
 
 def killed_holder(kind, address, order="lock"):
-    """For how long nobody gets the lock. By the order `die` the holder dies after its first command."""
+    """Returns how long the lock stays unavailable after its holder is killed. With order="die", the holder dies after
+    its first command."""
     with workers(2, kind, address) as [holder, waiter]:
         holder.tell(order)
         if order == "lock":
@@ -114,7 +117,8 @@ def killed_at_worst(kind, address):
 
 
 def paused_holder(kind, address):
-    """The holder stops for longer than its lease, goes on, and unlocks while the next one holds the lock: does a third one get in?"""
+    """The holder is stopped for longer than its lease, resumes, and unlocks while the next owner holds the lock. Does a
+    third worker get in?"""
     with workers(3, kind, address) as [holder, second, third]:
         holder.ask("lock")
         holder.process.send_signal(signal.SIGSTOP)
@@ -132,7 +136,7 @@ def paused_holder(kind, address):
 
 
 def fast_clock(kind, address, folder):
-    """Somebody whose clock is a minute ahead wants the lock that another one holds."""
+    """A worker whose clock is a minute ahead asks for a lock that another worker holds."""
     offset = pathlib.Path(folder, "offset")
     offset.write_bytes(struct.pack("q", 60 * 10**9))
     clock = {"LD_PRELOAD": os.environ["DISTLOCK_CLOCK_SHIM"], "DISTLOCK_CLOCK_OFFSET_FILE": str(offset)}
@@ -169,5 +173,5 @@ def main(unpacked, *names):
     print(*skipped, sep="", end="")
 
 
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # the servers end too
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the servers are stopped too
 main(*sys.argv[1:])

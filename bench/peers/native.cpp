@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: MIT
 //
-// What locks.py calls: our locks, and hiredis for the recipes that are only a few commands. So all of them pay the same for Python.
-// Whatever goes wrong ends the process with the exception's message.
+// The functions that locks.py calls: our locks, and hiredis for the recipes that consist of a few commands. This way
+// all of them have the same Python overhead. Any error ends the process with the exception's message.
 #include "distlock/hiredis.hpp"
 #include "distlock/redis_lock.hpp"
 
@@ -81,7 +81,7 @@ std::optional<std::string> ask(redisContext* redis, int count, const char** word
 
 } // namespace
 
-// Nothing is ever deleted: a worker ends with its process.
+// These objects are never deleted: they live until the worker's process ends.
 extern "C" {
 
 any_lock* make_redis_lock(const char* url, const char* key, long long ttl_ms) noexcept {
@@ -96,12 +96,12 @@ any_lock* make_red_mutex(const char* url, const char* key, long long ttl_ms) noe
 
 void lock(any_lock* which) noexcept { which->lock(); }
 
-/// False: the lease was lost before.
+/// Returns false if the lease had already been lost.
 int release(any_lock* which) noexcept { return which->release() ? 1 : 0; }
 
 redisContext* connect_to(const char* path) noexcept { return redisConnectUnix(path); }
 
-/// The answer as text, which stays valid until the next call; null for nil.
+/// Returns the reply as text, which stays valid until the next call, or null for a nil reply.
 const char* command(redisContext* redis, int count, const char** words) noexcept {
     static std::string text;
     const auto answer = ask(redis, count, words);

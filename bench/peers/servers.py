@@ -13,13 +13,13 @@ import time
 
 
 class Missing(Exception):
-    """Its text is the Debian package that would bring what is missing."""
+    """The message names the Debian package to install."""
 
 
 def program(name, package, unpacked):
-    """Where the program is: installed, or among the packages that were only unpacked."""
+    """Returns the path of the program, which is either installed or in one of the unpacked packages."""
     installed = shutil.which(name) or shutil.which(name, path=f"{unpacked}/usr/bin")
-    # Debian keeps PostgreSQL's out of the PATH, one folder a version.
+    # Debian keeps PostgreSQL's programs out of the PATH, in one folder per version.
     found = [installed] if installed else sorted(glob.glob(f"/usr/lib/postgresql/*/bin/{name}") +
                                                  glob.glob(f"{unpacked}/usr/lib/postgresql/*/bin/{name}"))
     if not found:
@@ -29,7 +29,7 @@ def program(name, package, unpacked):
 
 @contextlib.contextmanager
 def running(command, folder, address, **options):
-    """The process of `command`, once it accepts connections at the address: a socket's path, or a port of 127.0.0.1."""
+    """Runs `command` and waits until it accepts connections at `address`: a socket path, or a port of 127.0.0.1."""
     with open(f"{folder}/log", "wb") as log, subprocess.Popen(command, stdout=log, stderr=log, **options) as process:
         try:
             patience = time.monotonic() + 30
@@ -65,7 +65,7 @@ def memcached(folder, unpacked):
 
 @contextlib.contextmanager
 def postgres(folder, unpacked):
-    # It refuses to run as root.
+    # PostgreSQL refuses to run as root.
     user = {"user": "nobody", "group": "nogroup", "extra_groups": []} if os.geteuid() == 0 else {}
     if user:
         shutil.chown(folder, "nobody")

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
-"""worker.py <name of a lock> <address> <key> <seconds of a lease>: a process with one lock. It does what its input says, a word a line,
-and answers each with a line of JSON."""
+"""worker.py <name of a lock> <address> <key> <seconds of a lease>: a process with one lock. It reads one command per
+line from its input, and answers each with a line of JSON."""
 
 import json
 import mmap
@@ -26,7 +26,7 @@ def cycle():
 
 
 class Board:
-    """What the owners tell each other, in a file that all of them have mapped."""
+    """State that the owners share, in a file that all of them have mapped."""
 
     def __init__(self, path):
         with open(path, "r+b") as file:
@@ -37,8 +37,8 @@ class Board:
 
 
 def take_turns(path, seconds):
-    """Holds the lock for 1 ms at a time, and after each hold waits until another one has it. Returns the times from one's unlock() to
-    the next one's lock(), and of the longest wait."""
+    """Holds the lock for 1 ms at a time, and after each hold waits until another worker has it. Returns the hand-off
+    times (from one worker's unlock() until the next worker has the lock) and the longest wait."""
     board, me = Board(path), os.getpid()
     handoffs, longest, end = [], 0, time.monotonic() + float(seconds)
     while True:
@@ -59,7 +59,8 @@ def take_turns(path, seconds):
 
 
 def loop(seconds):
-    """Locks again as soon as it has unlocked, as workers do whose queue is full. Returns how many turns it had, and the longest wait."""
+    """Locks again as soon as it has unlocked, like a worker with a full queue. Returns how many turns it had, and the
+    longest wait."""
     turns, longest, asked = 0, 0, time.monotonic()
     end = asked + float(seconds)
     while asked < end:
@@ -73,7 +74,7 @@ def loop(seconds):
 
 
 def lock_now():
-    """When it has the lock."""
+    """Takes the lock and returns the time at which it got it."""
     lock.lock()
     return time.monotonic()
 

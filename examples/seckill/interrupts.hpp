@@ -7,8 +7,8 @@
 
 namespace seckill {
 
-/// Ctrl-C and its like, taken when the main thread has time for them, so that everything is cleaned up in the
-/// usual way. To be made before any other thread, which then inherits that the signals are blocked.
+/// Holds back Ctrl-C and similar signals until the main thread checks for them, so that everything is cleaned up in the
+/// usual way. Create it before starting any other thread, so that all threads inherit the signal mask.
 class interrupts {
 public:
     interrupts() {
@@ -20,7 +20,7 @@ public:
         std::signal(SIGPIPE, SIG_IGN); // `seckill | head` has to clean up too
     }
 
-    /// Sleeps; true as soon as a signal has come, and from then on.
+    /// Sleeps until `time` has passed or a signal arrives. Returns true if a signal has arrived, now or earlier.
     bool sleep_for(std::chrono::milliseconds time) {
         if (caught_ == 0) {
             const timespec limit{static_cast<std::time_t>(time.count() / 1000),

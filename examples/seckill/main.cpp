@@ -25,7 +25,7 @@ namespace {
 
 using namespace seckill;
 
-/// Descriptors for the buyers here and, as it inherits the limit, in the private server.
+/// Raises the limit on open files, for the buyers and for the private server, which inherits it.
 void allow_descriptors(std::uint64_t buyers) {
     const rlim_t needed = 2 * buyers + 128;
     rlimit limit{};
@@ -55,7 +55,7 @@ void print_head(const options& chosen, const std::string& url) {
               << std::flush;
 }
 
-/// One line that is written over, where somebody looks.
+/// A status line that is overwritten in place. It is shown only on a terminal.
 class progress_line {
 public:
     void show(const setting& how, const sale_progress& now, std::uint64_t requests) const {

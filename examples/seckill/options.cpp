@@ -33,7 +33,7 @@ could not be held; 2 a bad flag; 130 and the like after Ctrl-C and other signals
 
 std::string complaint_about_url(const std::string& url) {
     try {
-        const distlock::hiredis_connection unused{url}; // connects at its first command, so not here
+        const distlock::hiredis_connection unused{url}; // only checks the URL: it would connect at its first command
         return {};
     } catch (const std::exception& refusal) {
         return refusal.what();

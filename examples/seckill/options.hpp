@@ -9,21 +9,20 @@
 
 namespace seckill {
 
-/// What the command line says.
 struct options {
     std::uint64_t buyers = 1000;
     std::uint64_t requests = 2000;
     std::uint64_t stock = 1500;
     std::chrono::milliseconds deadline = std::chrono::seconds{10};
     std::chrono::milliseconds ttl = std::chrono::seconds{30};
-    /// Numbers of settings; empty for all.
+    /// The numbers of the settings to run; empty for all.
     std::vector<std::size_t> settings;
-    /// Empty: a private server.
+    /// If empty, the program starts a private server.
     std::string url;
     bool no_lock = false;
 };
 
-/// The options, or else the exit code: 0 after --help, 2 after a message about a bad flag.
+/// The options, or an exit code if there is nothing to run: 0 after --help, 2 after a bad flag was reported.
 struct command_line {
     std::optional<options> chosen;
     int exit_code = 0;

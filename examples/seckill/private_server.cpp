@@ -22,7 +22,8 @@ namespace {
 constexpr int not_installed = 127;
 
 [[noreturn]] void become(std::vector<const char*> argv, pid_t parent) {
-    // Not in the terminal's process group: its Ctrl-C is for us, who stop the server after the buyers.
+    // Leave the terminal's process group, so that Ctrl-C reaches only the parent. The parent stops the buyers first,
+    // and then the server.
     setpgid(0, 0);
     sigset_t none;
     sigemptyset(&none);
@@ -54,7 +55,7 @@ private_server::private_server(std::uint64_t clients, interrupts& signals) {
 
 private_server::~private_server() { stop(); }
 
-// A percent sign in the folder's name would be an escape.
+// A percent sign in the folder's name has to be escaped in a URL.
 std::string private_server::url() const {
     std::string escaped;
     for (const char c : (folder_ / "socket").string()) {
@@ -66,7 +67,8 @@ std::string private_server::url() const {
 void private_server::start(std::uint64_t clients) {
     const auto socket = (folder_ / "socket").string();
     const auto log = (folder_ / "log").string();
-    // Twice, because a buyer may connect afresh before the server has noticed that he is gone.
+    // Allow two connections per client, because a buyer may reconnect before the server notices that its old connection
+    // is gone.
     const auto most = std::to_string(2 * clients + 32);
     const std::vector<const char*> argv{"redis-server",
                                         "--port",

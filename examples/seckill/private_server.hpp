@@ -11,12 +11,12 @@
 
 namespace seckill {
 
-/// A redis-server on a Unix socket in a temporary folder, without a port and without data on disk. It and the
-/// folder are gone when this is; the server even when this program is killed.
+/// A redis-server on a Unix socket in a temporary folder, without a port and without data on disk. The destructor stops
+/// the server and removes the folder. The server also ends if this program is killed.
 class private_server {
 public:
-    /// To be made by the main thread: the kernel ends the server when the thread that started it ends. Throws
-    /// std::runtime_error with the server's words when it does not start.
+    /// Call this from the main thread, because the kernel ends the server when the thread that started it ends. Throws
+    /// std::runtime_error with the server's output if it does not start.
     private_server(std::uint64_t clients, interrupts& signals);
     ~private_server();
     private_server(const private_server&) = delete;

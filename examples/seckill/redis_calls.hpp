@@ -11,7 +11,7 @@
 #include <string>
 #include <string_view>
 
-/// The program's own commands: those of the sale, not of the lock.
+/// Helpers for the commands that the sale itself sends, as opposed to those of the lock.
 namespace seckill {
 
 inline distlock::lease_clock::time_point soon() { return distlock::lease_clock::now() + std::chrono::seconds{10}; }
@@ -29,13 +29,12 @@ inline distlock::reply checked(distlock::reply answer, const std::error_code& ec
 
 using words = std::initializer_list<std::string_view>;
 
-/// One command and its reply.
 inline distlock::reply ask(distlock::hiredis_connection& redis, words argv) {
     std::error_code ec;
     return checked(redis.execute({argv.begin(), argv.size()}, soon(), ec), ec, redis);
 }
 
-/// Two commands in one round trip; the reply to the second.
+/// The replies to two commands that were sent in one round trip.
 struct both {
     distlock::reply first;
     distlock::reply second;
@@ -53,7 +52,7 @@ inline both ask(distlock::hiredis_connection& redis, words first, words second) 
     return {std::move(one), receive()};
 }
 
-/// INFO's value of `field` in `section`, up to the end of the line; empty where there is none.
+/// Returns the value of `field` in this section of INFO, up to the end of the line. Empty if there is no such field.
 inline std::string info(distlock::hiredis_connection& redis, std::string_view section, std::string_view field) {
     const auto text = '\n' + ask(redis, {"INFO", section}).text();
     const auto at = text.find('\n' + std::string{field} + ':');

@@ -23,7 +23,7 @@ namespace {
 using clock = std::chrono::steady_clock;
 using distlock::hiredis_connection;
 
-/// The lock as a buyer sees it, whichever it is.
+/// The interface through which a buyer uses any kind of lock.
 class entrance {
 public:
     virtual ~entrance() = default;
@@ -37,7 +37,7 @@ protected:
     entrance() = default;
 };
 
-/// By a lock of its own (`Lock` is the lock), or by one that all share (`Lock` is a reference to it).
+/// Wraps either the buyer's own lock (`Lock` is the lock type) or one that all buyers share (`Lock` is a reference).
 template <class Lock>
 class entrance_by final : public entrance {
 public:
@@ -57,7 +57,7 @@ private:
 using polling_lock = distlock::redis_lock<hiredis_connection, any_policy>;
 using shared_lock = distlock::process_lock<polling_lock>;
 
-// Under a thousand spinning buyers an answer may take seconds; that is no outage.
+// With a thousand spinning buyers, a reply may take seconds. That should not count as an outage.
 const distlock::hiredis_options patient{.connect_timeout = std::chrono::seconds{10},
                                         .command_timeout = std::chrono::seconds{10}};
 
@@ -83,12 +83,12 @@ struct shop {
     polling_lock one_for_all{redis, lock_key, {.ttl = chosen.ttl}, how.policy};
     shared_lock shared{one_for_all};
 
-    std::mutex mutex{}; // of what follows
+    std::mutex mutex{}; // guards the members below
     sale_result result{};
     clock::time_point end{};
 };
 
-/// One buyer: a thread, its connection, its handle, its own count.
+/// One buyer: a thread with its own connection, lock and results.
 class buyer {
 public:
     buyer(shop& where, std::stop_token stop)
@@ -99,7 +99,7 @@ public:
 
     void run() {
         try {
-            ask(redis_, {"PING"}); // connected before the doors open
+            ask(redis_, {"PING"}); // connect before the sale starts
         } catch (const std::exception& why) {
             mine_.trouble = why.what();
             return;
@@ -162,9 +162,9 @@ private:
         ++shop_.finished;
     }
 
-    /// What the lock guards. Reading the stock and writing it back are two commands, so two buyers inside
-    /// would sell one item twice. And each looks for the other: by a counter here, and one on the server,
-    /// which also sees buyers of other processes.
+    /// The critical section. Reading the stock and writing it back are two commands, so two buyers inside at once would
+    /// sell one item twice. Two counters detect such an overlap: one in this process, and one on the server, which also
+    /// sees the buyers of other processes.
     void buy() {
         bool alone = shop_.inside++ == 0;
         try {
@@ -192,16 +192,18 @@ private:
     sale_result mine_;
 };
 
-/// Keys of this sale alone, whatever else is on the server. The tag keeps them in one slot.
+/// Returns a random key prefix, so that this sale does not touch other keys on the server. The hash tag keeps its keys
+/// in one slot.
 std::string fresh_prefix() {
     std::uint64_t number = 0;
     distlock::lease_clock::random_octets(std::as_writable_bytes(std::span{&number, 1}));
     return "{seckill:" + std::to_string(number) + "}:";
 }
 
-/// What the lock may send: SET to acquire; EVAL, EVALSHA, DELEX or DELIFEQ to release, and EVAL or EVALSHA
-/// to ask for the holder's remaining time. With a queue EVAL, EVALSHA and BLPOP alone: the SETs are those of its scripts, and
-/// the sale's. Without, the sale's own are among them.
+/// Counts the commands that the lock may have sent. A polling lock sends SET to acquire; EVAL, EVALSHA, DELEX or
+/// DELIFEQ to release; and EVAL or EVALSHA to ask for the holder's remaining time. Its count includes the sale's own
+/// SETs. A lock with a queue sends only EVAL, EVALSHA and BLPOP, so SET is left out: those come from its scripts and
+/// from the sale.
 std::uint64_t calls_so_far(hiredis_connection& redis, bool queues) {
     std::uint64_t sum = 0;
     for (const std::string_view command : {"set", "eval", "evalsha", "blpop", "delex", "delifeq"}) {
@@ -214,7 +216,7 @@ std::uint64_t calls_so_far(hiredis_connection& redis, bool queues) {
     return sum;
 }
 
-/// The stock and the counter, on the server for as long as the sale lasts.
+/// Keeps the stock and the counter on the server for the duration of the sale.
 class stall {
 public:
     stall(hiredis_connection& redis, const shop& where)
@@ -225,7 +227,7 @@ public:
     ~stall() {
         try {
             ask(redis_, {"DEL", shop_.stock_key, shop_.inside_key});
-        } catch (const std::exception&) { // the server is gone, or the user's to clean
+        } catch (const std::exception&) { // the server is gone, or it is the user's, who has to delete the keys
         }
     }
     stall(const stall&) = delete;
@@ -238,7 +240,7 @@ private:
     const shop& shop_;
 };
 
-/// The buyers' threads; the end of this scope waits for them.
+/// The buyers' threads. The destructor waits for them.
 class crowd {
 public:
     explicit crowd(shop& where)

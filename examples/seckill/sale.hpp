@@ -13,14 +13,13 @@
 
 namespace seckill {
 
-/// What a sale came to.
 struct sale_result {
     using duration = std::chrono::nanoseconds;
 
-    /// Of every request, failed ones included, from asking for the lock to giving it back; sorted.
+    /// How long each request took, from asking for the lock to releasing it. Sorted; includes failed requests.
     std::vector<duration> times;
     duration total{0};
-    /// Of the requests that got the lock.
+    /// Counts only requests that got the lock.
     duration longest_wait{0};
     std::uint64_t granted = 0;
     std::uint64_t sold = 0;
@@ -28,13 +27,13 @@ struct sale_result {
     /// Commands that the lock sent, for failed requests too.
     std::uint64_t lock_commands = 0;
 
-    /// How often a buyer found another one inside.
+    /// How often a buyer found another one in the critical section.
     std::uint64_t overlaps = 0;
-    /// How often a lease was over before its buyer had finished.
+    /// How often a lease expired before its buyer had finished.
     std::uint64_t leases_lost = 0;
-    /// Requests that broke off inside, so that nobody knows what they bought.
+    /// Requests that failed in the critical section, so that nobody knows what they bought.
     std::uint64_t broken = 0;
-    /// The first error that a buyer met, other than a deadline.
+    /// The first error that a buyer got, other than a missed deadline.
     std::string trouble;
 
     std::uint64_t failed() const { return times.size() - granted; }
@@ -43,14 +42,13 @@ struct sale_result {
     }
 };
 
-/// How far a running sale is.
 struct sale_progress {
     std::uint64_t finished = 0;
     std::uint64_t granted = 0;
     std::chrono::nanoseconds elapsed{0};
 };
 
-/// Holds one sale. Returns early when a signal comes. Throws when it cannot be held.
+/// Runs one sale. Returns early if a signal arrives. Throws if the sale cannot be run.
 sale_result hold_sale(const options& chosen, const setting& how, const std::string& url, interrupts& signals,
                       const std::function<void(const sale_progress&)>& show);
 

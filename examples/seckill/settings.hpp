@@ -15,9 +15,9 @@ namespace seckill {
 using any_policy = std::function<distlock::retry::pause(const distlock::retry::attempt&)>;
 
 enum class lock_kind : std::uint8_t {
-    polling_lock, ///< each buyer has a handle, and polls by the policy
-    redis_lock,   ///< each buyer has a handle, and stands in line at the server
-    process_lock, ///< one object for all of them: they queue here, and one of them asks the server
+    polling_lock, ///< each buyer has its own lock, and polls according to the policy
+    redis_lock,   ///< each buyer has its own lock, and queues at the server
+    process_lock, ///< all buyers share one lock: they queue in this process, and one asks the server
 };
 
 /// One way to wait for the lock.

@@ -12,7 +12,7 @@ namespace {
 using std::chrono::milliseconds;
 using row = std::vector<std::string>;
 
-/// The first column to the left, the others to the right, a rule under the heads (the first `heads` rows).
+/// Aligns the first column left and the others right, and draws a line under the first `heads` rows.
 void print_aligned(std::ostream& out, const std::vector<row>& rows, std::size_t heads) {
     std::vector<std::size_t> widths;
     for (const auto& each : rows) {

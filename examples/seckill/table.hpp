@@ -17,14 +17,14 @@ struct finished_sale {
     sale_result result;
 };
 
-/// 1234567 as 1,234,567.
+/// Formats 1234567 as 1,234,567.
 std::string grouped(std::uint64_t number);
-/// With the unit that fits: 250 ms, 10 s.
+/// Formats a time in a suitable unit: 250 ms, 10 s.
 std::string spoken(std::chrono::milliseconds time);
 
 void print_tables(std::ostream& out, const std::vector<finished_sale>& sales, const options& chosen);
 
-/// Says whether every sale proved itself, and which did not and why.
+/// Returns true if the stock adds up and buyers never overlapped in any sale. Prints which sales failed, and why.
 bool print_proof(std::ostream& out, const std::vector<finished_sale>& sales, const options& chosen);
 
 } // namespace seckill
