@@ -2,7 +2,7 @@
 cmake_minimum_required(VERSION 3.22)
 project(distlock VERSION 0.1.0 DESCRIPTION "Locks that live in Redis, for C++20" LANGUAGES CXX)
 
-# AUTO: what there are packages for. What is ON has to be built.
+# AUTO builds a part if the packages that it needs are installed. With ON, a missing package is an error.
 set(parts OFF)
 if(PROJECT_IS_TOP_LEVEL)
     set(parts AUTO)
@@ -16,7 +16,7 @@ list(APPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
 find_package(Threads REQUIRED)
 find_package(hiredis)
 find_package(OpenSSL QUIET)
-# Found targets have to reach whoever links ours, in directories above this one too.
+# Make the imported targets global, so that parent directories which link our targets can see them.
 get_property(found DIRECTORY PROPERTY IMPORTED_TARGETS)
 if(found)
     set_target_properties(${found} PROPERTIES IMPORTED_GLOBAL TRUE)
@@ -29,8 +29,9 @@ target_compile_features(distlock INTERFACE cxx_std_20)
 target_link_libraries(distlock INTERFACE Threads::Threads)
 target_include_directories(distlock INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:include>)
 
-# distlock::hiredis is distlock::distlock and <distlock/hiredis.hpp>. Where hiredis is missing it is still there, and
-# installed, but linking it is an error. CMake's text names the missing target and nothing else, so that says what to do.
+# distlock::hiredis is distlock::distlock plus <distlock/hiredis.hpp>. Without hiredis the target still exists and is
+# installed, but linking it is an error. CMake's message only names the missing target, so we put the advice in that
+# name.
 set(no_hiredis distlock::hiredis_was_not_found__on_Debian_install_libhiredis-dev)
 add_library(distlock_hiredis INTERFACE)
 add_library(distlock::hiredis ALIAS distlock_hiredis)
@@ -38,7 +39,8 @@ set_target_properties(distlock_hiredis PROPERTIES EXPORT_NAME hiredis)
 target_link_libraries(distlock_hiredis INTERFACE distlock::distlock
                                                  $<IF:$<TARGET_EXISTS:distlock::libhiredis>,distlock::libhiredis,${no_hiredis}>)
 
-# distlock::openssl is <distlock/openssl.hpp>, TLS for any of the connections. Where OpenSSL is missing it is as with hiredis.
+# distlock::openssl is <distlock/openssl.hpp>, TLS for any of the connections. As with hiredis, the target exists even
+# without OpenSSL, but linking it is then an error.
 add_library(distlock_openssl INTERFACE)
 add_library(distlock::openssl ALIAS distlock_openssl)
 set_target_properties(distlock_openssl PROPERTIES EXPORT_NAME openssl)

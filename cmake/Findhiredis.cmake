@@ -1,21 +1,21 @@
 # SPDX-License-Identifier: MIT
 #
 # Finds hiredis and defines distlock::libhiredis, however it was packaged:
-# 1. a target hiredis that this build has made (FetchContent or add_subdirectory),
+# 1. a target hiredis that is part of this build (FetchContent or add_subdirectory),
 # 2. upstream's own package (hiredis 1.0 and later), a target hiredis::hiredis,
 # 3. pkg-config,
-# 4. the header and the library, searched for.
+# 4. a plain search for the header and the library.
 # The target's include directories are SYSTEM, as those of every imported target: hiredis' headers do not compile
 # cleanly under strict warnings. They are included as <hiredis/hiredis.h>.
 
-# The name in lower case: Debian's HiredisConfig.cmake raises an error when no version is asked for, and has no target.
+# Use the lower-case name: Debian's HiredisConfig.cmake fails if no version is requested, and defines no target.
 if(NOT TARGET hiredis)
     find_package(hiredis CONFIG QUIET)
 endif()
 
 if(TARGET hiredis)
     set(hiredis_LIBRARY hiredis)
-    # The folder of its sources has any name.
+    # The source folder can have any name, but we include <hiredis/hiredis.h>, so link to it under that name.
     get_target_property(sources hiredis SOURCE_DIR)
     set(hiredis_INCLUDE_DIR ${CMAKE_CURRENT_BINARY_DIR}/hiredis_by_its_name)
     file(MAKE_DIRECTORY ${hiredis_INCLUDE_DIR})

@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: MIT
 #
-# The targets that are compiled, each from one source file below ${distlock_include}, when somebody links them: in this build, or in the build of
-# whoever has found the installed package. They name hiredis and OpenSSL only where they are, so that nobody else needs them.
+# The compiled targets. Each is built from one source file below ${distlock_include}, and only if something links it,
+# either in this build or in a project that uses the installed package. They link hiredis and OpenSSL only if those were
+# found, so that other users of the package don't need them.
 set(libhiredis $<TARGET_NAME_IF_EXISTS:distlock::libhiredis>)
 
-# distlock::compiled is <distlock/compiled.hpp>, for programs in C++20 that are to compile faster.
+# distlock::compiled is <distlock/compiled.hpp>, which shortens the compile time of C++20 programs.
 add_library(distlock_compiled STATIC EXCLUDE_FROM_ALL ${distlock_include}/distlock/compiled.cpp)
 add_library(distlock::compiled ALIAS distlock_compiled)
 set_target_properties(distlock_compiled PROPERTIES POSITION_INDEPENDENT_CODE ON)
@@ -16,7 +17,7 @@ endif()
 # distlock::mutex is <distlock/mutex.hpp>, for programs in C++11 or later.
 add_library(distlock_mutex EXCLUDE_FROM_ALL ${distlock_include}/distlock/mutex.cpp)
 add_library(distlock::mutex ALIAS distlock_mutex)
-# Hidden, since names of the standard library would meet those of another one in the program.
+# Hide the symbols, or those from our standard library could clash with another standard library in the program.
 set_target_properties(distlock_mutex PROPERTIES EXPORT_NAME mutex OUTPUT_NAME distlock POSITION_INDEPENDENT_CODE ON
                                                 CXX_VISIBILITY_PRESET hidden VISIBILITY_INLINES_HIDDEN ON)
 target_compile_features(distlock_mutex INTERFACE cxx_std_11)

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# How our own tests, benchmarks and examples are compiled. Nothing here reaches whoever uses the library.
+# How our own tests, benchmarks and examples are compiled. Nothing here affects users of the library.
 
 option(DISTLOCK_WERROR "Treat warnings in our own targets as errors" ${PROJECT_IS_TOP_LEVEL})
 set(DISTLOCK_SANITIZE "" CACHE STRING "Sanitizers for our own targets: address,undefined or thread")
@@ -28,16 +28,16 @@ if(NOT distlock_has_asio)
     message(STATUS "distlock: left out what is for Asio (install libasio-dev)")
 endif()
 add_library(distlock_asio INTERFACE)
-if(CMAKE_CXX_COMPILER_ID MATCHES "Clang") # Asio 1.22 and libstdc++ do not know that it has coroutines
+if(CMAKE_CXX_COMPILER_ID MATCHES "Clang") # Asio 1.22 and libstdc++ don't detect Clang's coroutine support
     target_compile_definitions(distlock_asio INTERFACE ASIO_HAS_CO_AWAIT=1 ASIO_HAS_STD_COROUTINE=1
                                                        $<$<VERSION_LESS:$<CXX_COMPILER_VERSION>,17>:__cpp_impl_coroutine=201902L>)
-    target_compile_options(distlock_asio INTERFACE -fno-sanitize=function) # which cannot be had with coroutines
+    target_compile_options(distlock_asio INTERFACE -fno-sanitize=function) # this check does not work with coroutines
 endif()
 
 # distlock_can_build(<result> <what> <option> [<package> <its Debian package>]...)
 #
-# TRUE: the option wants it, and the packages are there. If one is missing, that is an error where the option is ON; else a line says
-# what is left out.
+# Sets <result> to TRUE if the option is enabled and all packages are found. A missing package is an error if the option
+# is ON. With AUTO, a message says what is left out.
 function(distlock_can_build result what option)
     set(${result} FALSE PARENT_SCOPE)
     if(NOT ${option})

@@ -2,7 +2,7 @@
 #
 # find_package(distlock)                             distlock::distlock; distlock::hiredis, distlock::compiled, distlock::mutex and
 #                                                    distlock::openssl can be linked where hiredis and OpenSSL are found
-# find_package(distlock COMPONENTS hiredis openssl)  not found unless they are
+# find_package(distlock COMPONENTS hiredis openssl)  fails unless hiredis and OpenSSL are found
 
 include(CMakeFindDependencyMacro)
 find_dependency(Threads)

@@ -1,14 +1,14 @@
 # SPDX-License-Identifier: MIT
 # shellcheck shell=bash disable=SC2034
 #
-# Read by tests/run, examples/run, bench/run and .ci/run: installs what is missing, configures, builds.
+# Sourced by tests/run, .ci/run and the other build scripts: functions to install missing tools, configure and build.
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
 say() { printf '== %s\n' "$*" >&2; }
 die() { printf '%s\n' "$*" >&2; exit 1; }
 
-# Is what this Debian package brings there already, wherever it came from?
+# Succeeds if the contents of this Debian package are already available, however they were installed.
 have() {
     case $1 in
     g++ | cmake | ninja-build | pkg-config | redis-server | clang | clang-format | clang-tidy | git | strace | doxygen | python3)
@@ -24,8 +24,8 @@ have() {
     esac
 }
 
-# install_tools <Debian package>...: those that are missing. (Where systemd runs, Debian starts a redis-server of its own
-# on port 6379 when the package is installed. Nothing here uses it: `systemctl disable --now redis-server`.)
+# install_tools <Debian package>...: installs those that are missing. (With systemd, installing redis-server also starts
+# a server on port 6379. Nothing here uses it, so you can run `systemctl disable --now redis-server`.)
 install_tools() {
     local missing=() package apt=(apt-get)
     for package in "$@"; do

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
-# Nothing here depends on the processor, so all of it is under include/ and share/. (Of what is compiled, this is the source.)
+# Nothing here depends on the processor, so everything goes under include/ and share/. The compiled targets are
+# installed as source.
 include(CMakePackageConfigHelpers)
 
 set(package_dir share/cmake/distlock)
@@ -8,7 +9,8 @@ install(TARGETS distlock distlock_hiredis distlock_openssl EXPORT distlock-targe
 install(DIRECTORY include/distlock DESTINATION include FILES_MATCHING PATTERN *.hpp PATTERN *.cpp)
 install(EXPORT distlock-targets NAMESPACE distlock:: DESTINATION ${package_dir})
 
-# Headers only: neither the processor nor the size of a pointer matters. Before 1.0 a minor version may break.
+# Headers only, so neither the processor nor the pointer size matters. Before 1.0, a minor version may break
+# compatibility.
 write_basic_package_version_file(${PROJECT_BINARY_DIR}/distlock-config-version.cmake
                                  COMPATIBILITY SameMinorVersion ARCH_INDEPENDENT)
 install(FILES cmake/distlock-config.cmake cmake/Findhiredis.cmake cmake/compiled.cmake
@@ -19,7 +21,7 @@ configure_file(cmake/distlock.pc.in distlock.pc @ONLY)
 install(FILES ${PROJECT_BINARY_DIR}/distlock.pc DESTINATION share/pkgconfig)
 install(FILES LICENSE DESTINATION share/doc/libdistlock-dev RENAME copyright)
 
-# distlock::mutex as a compiled library, with a file for pkg-config; only where it is asked for:
+# Installs distlock::mutex as a compiled library with a pkg-config file, but only on request:
 #   cmake --build build --target distlock_mutex && cmake --install build --component mutex
 include(GNUInstallDirs)
 set(when_asked COMPONENT mutex EXCLUDE_FROM_ALL)
@@ -32,7 +34,7 @@ set(requires "Requires: hiredis")
 if(OPENSSL_FOUND)
     string(APPEND requires ", openssl")
 endif()
-if(BUILD_SHARED_LIBS) # which knows itself what it needs
+if(BUILD_SHARED_LIBS) # a shared library records its own dependencies
     string(REPLACE : .private: requires "${requires}")
 endif()
 configure_file(cmake/distlock-mutex.pc.in distlock-mutex.pc @ONLY)

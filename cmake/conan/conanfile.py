@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""A recipe for Conan 2, of the repository that it lies in."""
+"""A Conan 2 recipe for the repository that contains this file."""
 
 import os
 import re

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# A port for vcpkg, of the repository that it lies in.
+# A vcpkg port for the repository that contains this file.
 get_filename_component(SOURCE_PATH "${CMAKE_CURRENT_LIST_DIR}/../.." ABSOLUTE)
 
 set(VCPKG_BUILD_TYPE release) # headers only

@@ -3,7 +3,7 @@
 # A user's project. It sets no flag and no standard: what it needs comes from distlock's targets.
 #   PROGRAM              README's first program
 #   DISTLOCK_SOURCE_DIR  use the sources there
-#   DISTLOCK_REPOSITORY  fetch it from there; without either an installed distlock is looked for
+#   DISTLOCK_REPOSITORY  fetch it from there; if neither is set, look for an installed distlock
 #   HIREDIS_SOURCE_DIR   use the target hiredis of the project there
 #   WANTED_VERSION       the version asked for
 cmake_minimum_required(VERSION 3.22)
@@ -25,11 +25,11 @@ endif()
 add_executable(consumer ${PROGRAM})
 target_link_libraries(consumer PRIVATE distlock::hiredis)
 
-# Without a transport of ours nothing of hiredis is needed.
+# A program that uses none of our transports does not need hiredis.
 add_executable(consumer_alone alone.cpp)
 target_link_libraries(consumer_alone PRIVATE distlock::distlock)
 
-# The rest of the program stays in its own standard.
+# Linking distlock::mutex must not raise the C++ standard of the rest of the program.
 if(TARGET distlock::mutex)
     add_executable(consumer_mutex EXCLUDE_FROM_ALL mutex.cpp)
     set_target_properties(consumer_mutex PROPERTIES CXX_STANDARD 11)

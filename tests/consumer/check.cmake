@@ -1,16 +1,17 @@
 # SPDX-License-Identifier: MIT
 #
-# Builds the first program of ROOT's README and the project beside this file in SCRATCH, and runs them at REDIS_URL, with distlock as WAY says:
+# Builds the first program of ROOT's README, and the project next to this file, in SCRATCH, and runs them against
+# REDIS_URL. WAY says how they get distlock:
 #   copied            its headers are copied beside the program
 #   installed         installed from BUILD, then find_package
 #   subdirectory      add_subdirectory of ROOT
 #   fetched           FetchContent of the last commit in ROOT
 #   conan             by Conan 2 with the recipe in ROOT, over the system's hiredis
-#   fetched_hiredis   the same, with a target hiredis that the project has made before
-#   wrong_version     installed; versions that it is not have to be refused, its own has to be taken
+#   fetched_hiredis   add_subdirectory of ROOT, in a project that has already defined a target hiredis
+#   wrong_version     installed; find_package must accept its version and refuse others
 #   debian_package    from the package that cpack makes in BUILD, by pkg-config
-#   library           installed with the library that BUILD has made of distlock::mutex, which is then used from C++11
-#   missing_packages  not at all: ROOT itself is configured where nothing is installed that its tests, benchmarks and examples need
+#   library           installed with the distlock::mutex library from BUILD, which is then used from C++11
+#   missing_packages  configures ROOT itself, without the packages that its tests, benchmarks and examples need
 cmake_minimum_required(VERSION 3.22)
 
 file(REMOVE_RECURSE ${SCRATCH})
@@ -36,13 +37,12 @@ function(expect text where)
     endif()
 endfunction()
 
-# Runs README's program.
 function(run_program program)
     execute_process(COMMAND ${program} OUTPUT_VARIABLE output COMMAND_ECHO STDOUT COMMAND_ERROR_IS_FATAL ANY)
     expect("^only one process" "${output}")
 endfunction()
 
-# ctest counts it as skipped.
+# Ends the script in a way that ctest counts as skipped.
 macro(leave_out why)
     message("left out: ${why}")
     return()
@@ -153,7 +153,8 @@ if(WAY STREQUAL "installed")
 elseif(WAY STREQUAL "fetched")
     run(${configure} -D DISTLOCK_REPOSITORY=${ROOT} -B ${SCRATCH}/build)
 elseif(WAY STREQUAL "fetched_hiredis")
-    # A stand-in for hiredis' own project. Whoever looks for hiredis in the system finds a library that does not exist.
+    # A stand-in for hiredis' own project. hiredis_LIBRARY names a library that does not exist, so the build fails if it
+    # uses the system's hiredis instead.
     load_cache(${BUILD} READ_WITH_PREFIX system_ hiredis_INCLUDE_DIR hiredis_LIBRARY)
     file(COPY ${system_hiredis_INCLUDE_DIR}/hiredis/ DESTINATION ${SCRATCH}/any_name)
     file(WRITE ${SCRATCH}/any_name/CMakeLists.txt "add_library(hiredis INTERFACE)\n"
@@ -162,7 +163,7 @@ elseif(WAY STREQUAL "fetched_hiredis")
         -B ${SCRATCH}/build)
 else()
     run(${configure} -D DISTLOCK_SOURCE_DIR=${ROOT} -B ${SCRATCH}/build)
-    # As somebody's subdirectory we build nothing of our own.
+    # As a subdirectory of another project, we must not build our tests or examples.
     file(GLOB_RECURSE ours ${SCRATCH}/build/distlock/*_tests* ${SCRATCH}/build/distlock/*seckill*)
     if(ours)
         message(FATAL_ERROR "tests or examples in a user's build: ${ours}")
@@ -173,7 +174,7 @@ run_program(${SCRATCH}/build/consumer)
 if(WAY MATCHES "^(installed|subdirectory)$")
     run(${CMAKE_COMMAND} --build ${SCRATCH}/build)
     run(${SCRATCH}/build/consumer_alone)
-    if(EXISTS ${SCRATCH}/build/consumer_tls) # where OpenSSL is
+    if(EXISTS ${SCRATCH}/build/consumer_tls) # only built if OpenSSL is found
         run(${SCRATCH}/build/consumer_tls)
     endif()
 endif()

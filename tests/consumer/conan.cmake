@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# A part of check.cmake. It asks no registry: hiredis is a recipe that names the system's library.
+# Included by check.cmake. Needs no registry: a local recipe for hiredis points to the system's library.
 set(ENV{CONAN_HOME} ${SCRATCH}/home)
 set(ENV{CXX} ${CXX})
 file(WRITE ${SCRATCH}/hiredis/conanfile.py [[
@@ -21,7 +21,7 @@ execute_process(COMMAND ${conan} inspect ${ROOT}/cmake/conan --format=json OUTPU
 string(JSON version GET "${recipe}" version)
 execute_process(COMMAND ${conan} install --requires=distlock/${version} -s compiler.cppstd=20 --no-remote -g CMakeDeps -g CMakeToolchain
                         --output-folder=${SCRATCH}
-                WORKING_DIRECTORY ${SCRATCH} # it leaves a file beside the CMakeLists.txt that it finds
+                WORKING_DIRECTORY ${SCRATCH} # Conan leaves a file next to the CMakeLists.txt that it finds
                 COMMAND_ERROR_IS_FATAL ANY)
 run(${configure} -B ${SCRATCH}/build -D CMAKE_TOOLCHAIN_FILE=${SCRATCH}/conan_toolchain.cmake -D CMAKE_BUILD_TYPE=Release)
 run(${CMAKE_COMMAND} --build ${SCRATCH}/build --target consumer)

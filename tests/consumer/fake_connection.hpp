@@ -6,8 +6,7 @@
 #include <map>
 #include <string>
 
-/// A transport of the user's own: a server of two commands, just enough for one owner to take a lock and free
-/// it.
+/// A user's own transport: a fake server that knows two commands, just enough for one owner to lock and unlock.
 struct fake_connection {
     std::map<std::string, std::string, std::less<>> keys;
 

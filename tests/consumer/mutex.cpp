@@ -7,7 +7,7 @@
 #error "distlock::mutex asks for a later standard than C++11"
 #endif
 
-// It connects to nobody: there is no such socket.
+// Needs no server: the socket does not exist.
 int main() {
     distlock::server redis{"unix:///nonexistent/redis.sock"};
     distlock::mutex orders{redis, "orders:42"};

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
-# Runs the port for vcpkg and the recipe for Conan in ROOT/cmake with stand-ins for the two, and looks at what they package in SCRATCH.
+# Runs the vcpkg port and the Conan recipe from ROOT/cmake with stand-ins for both tools, and checks what they package
+# in SCRATCH.
 cmake_minimum_required(VERSION 3.22)
 file(REMOVE_RECURSE ${SCRATCH})
 file(STRINGS ${ROOT}/CMakeLists.txt version REGEX "^project[(]distlock VERSION")

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
-"""run_conanfile.py <folder of conanfile.py> <scratch>: exports and packages as Conan does, with a stand-in for it. Prints the version."""
+"""run_conanfile.py <folder of conanfile.py> <scratch>: runs the recipe's export and package steps with a stand-in for
+Conan. Prints the version."""
 
 import collections
 import pathlib

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: MIT
 #
-# Finds what does not render in Markdown: tables whose rows do not fit their head, or that a blank line tears apart; code that does not
-# end; links to files and headings that are not there. awk -f check.awk <guide>...
+# awk -f check.awk <guide>...
+# Finds Markdown that does not render: tables whose rows do not match their header or that a blank line splits, code
+# blocks that are not closed, and links to missing files or headings.
 function complain(text) { printf "%s:%d: %s\n", FILENAME, FNR, text; bad = 1 }
 function columns(row) { gsub(/\\\|/, "", row); gsub(/`[^`]*`/, "", row); return gsub(/\|/, "", row) - 1 }
 function exists(path, line, found) { found = (getline line < path) >= 0; close(path); return found }
-# The anchors of a file's headings, as browsers of repositories make them.
+# Whether the file has a heading with this anchor, derived the way repository browsers derive it.
 function has_heading(path, anchor, line, found) {
     while ((getline line < path) > 0) {
         if (line ~ /^#+ /) {

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: MIT
 #
-# Makes a function of every snippet (```cpp) in the guides, and a list of them. A whole program, with a main(), is left out: examples/ has it.
-# awk [-v without=<word>,<word>...] -f extract.awk <guide>...: snippets that name one of these are left out too.
-# And a text of the rule for a user's rights (ACL SETUSER).
+# awk [-v without=<word>,<word>...] -f extract.awk <guide>...
+# Turns every snippet (```cpp) in the guides into a function, and generates a list of them. Skips snippets that contain
+# one of the given words, and whole programs with a main(), which are in examples/. Also extracts the ACL SETUSER rule
+# as a string.
 function finish() {
     if (code !~ /int main/ && (without == "" || code !~ without)) {
         gsub(/"redis:\/\/127\.0\.0\.1:6379"/, "url", code)

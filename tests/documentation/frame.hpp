@@ -22,12 +22,12 @@
 #include <vector>
 
 #pragma GCC diagnostic ignored "-Wunused-variable" // a snippet shows a value, and need not use it
-#pragma GCC diagnostic ignored "-Wshadow"          // or makes a `redis` of its own
+#pragma GCC diagnostic ignored "-Wshadow"          // a snippet may declare its own `redis`
 
 /// What the guides' snippets take for granted: a pool called `redis`, and a program around them.
 using namespace std::chrono_literals;
 
-/// Of the server that the test has started.
+/// The URL of the server that the test has started.
 inline std::string url;
 
 struct snippet {
@@ -35,7 +35,7 @@ struct snippet {
     void (*run)(distlock::pool<>& redis);
 };
 extern const std::vector<snippet> snippets;
-/// What a user of the server has to be allowed.
+/// The ACL rule from the guides, with the permissions that a Redis user needs.
 extern const std::string access_rule;
 
 inline distlock::credentials fetch_token() { return {}; }
