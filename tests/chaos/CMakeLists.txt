@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
-# Processes share a lock on real servers, while both are killed, stopped and cut off. All these tests have the label "chaos".
+# Processes share a lock on real servers, while processes and servers are killed, stopped and cut off. All these tests
+# have the label "chaos".
 find_package(CLI11 REQUIRED)
 
 add_executable(chaos main.cpp run.cpp plan.cpp worker.cpp history.cpp checker.cpp)

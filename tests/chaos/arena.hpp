@@ -28,8 +28,8 @@ namespace chaos {
 
 using namespace std::chrono_literals;
 
-/// Servers, and workers that share a lock on them. Each worker reaches each server through a proxy of its own, except over TLS, which
-/// the proxy cannot read, and over a sentinel or a cluster, which name the server's real address.
+/// Servers, and workers that share a lock on them. Each worker reaches each server through its own proxy. There is no
+/// proxy with TLS, which it cannot read, or with a sentinel or a cluster, which give clients the server's real address.
 class arena {
     using fault_proxy = distlock::test::fault_proxy;
     using redis_server = distlock::test::redis_server;
@@ -67,7 +67,7 @@ public:
     /// The output of workers that did not end as they should.
     const std::string& complaints() const { return complaints_; }
 
-    /// False for faults that need a proxy, where there is none.
+    /// Returns false if the fault needs a proxy and this run has none.
     bool can_cause(fault what) const { return has_proxies() || what < fault::cut_worker || what > fault::lose_answer; }
 
     void carry_out(const step& next) {
@@ -217,7 +217,7 @@ private:
         complaints_.append(std::istreambuf_iterator<char>{in}, {}).append("\n");
     }
 
-    /// Returns false if there are none.
+    /// Records the lock's keys that are still on the servers. Returns false if there are none.
     bool note_leftovers() {
         bool some = false;
         for (int i = 0; i < servers(); ++i) {

@@ -11,13 +11,13 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// How long a client may wait for a lock that is free by right.
+/// How long a client may have to wait for a lock that should be free.
 constexpr time promise = 2s;
 /// How long clients may need to get back to a server after trouble.
 constexpr time recovery = 1s;
-/// A server that answers later than this was away. Below that, the machine is slow.
+/// A server that answers later than this counts as away. A shorter delay is put down to a slow machine.
 constexpr time away = 100ms;
-/// Every operation takes at most this many steps, each as late as the latest answer of that time.
+/// An operation takes at most this many steps. Each may be delayed as much as the slowest reply at that time.
 constexpr int steps = 10;
 
 struct interval {
@@ -38,7 +38,7 @@ struct wait {
 struct absence {
     int who;
     interval when;
-    interval traces; // when the servers may hold something for that client
+    interval traces; // when the servers may still hold a key for that client
 };
 
 /// The longest part of `all` that does not overlap any of the others.
@@ -132,7 +132,7 @@ private:
         }
     }
 
-    /// Returns when the servers have read everything that was sent until `sent`.
+    /// Returns the time by which the servers have read everything that was sent up to `sent`.
     time read_at(time sent) const {
         auto read = sent;
         for (const auto& each : late_) {
@@ -201,7 +201,8 @@ void check_gap(const story& told, const setting& with, const interval& gap, int 
     auto excuses = told.outages;
     const auto on_its_way = 10ms + told.slowness({gap.from - 1s, gap.from});
     for (const auto& each : told.absences) {
-        // A command that arrived while another client had the lock has taken nothing, unless there are several servers or owners.
+        // A command that arrived while another client held the lock cannot have acquired it, unless there are several
+        // servers or owners.
         if (each.who == owner || each.traces.from >= gap.from - on_its_way || with.servers > 1 || with.together > 1) {
             excuses.push_back(each.traces);
         }

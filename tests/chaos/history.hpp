@@ -26,8 +26,8 @@ enum class what {
     gave_up,  ///< it has stopped waiting, for whatever reason
     killed,
     away, ///< a worker was stopped or cut off from `until` to now
-    late, ///< a server has only now given an answer that was due at `until`
-    left, ///< a server still has a key of the lock; `until` is when its ttl is over, 0: never
+    late, ///< a server has just sent a reply that was due at `until`
+    left, ///< a server still has a key of the lock; `until` is when it expires, or 0 for never
 };
 
 struct event {

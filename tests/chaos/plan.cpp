@@ -16,7 +16,8 @@ std::vector<step> plan_faults(std::uint64_t seed, std::chrono::seconds duration,
     std::vector<step> plan;
     std::map<std::pair<bool, int>, std::chrono::microseconds> busy_until;
     const auto last = duration - 5s;
-    // Some faults come together. After the others there is time to see whether the lock can be acquired again.
+    // Some faults come in quick succession. Others are followed by a pause that shows whether the lock can be acquired
+    // again.
     for (auto at = random.between(50ms, 1s); at < last;
          at += random.once_in(3) ? random.between(4s, 6s) : random.between(10ms, 1s)) {
         const auto what = static_cast<fault>(random.below(fault_names.size()));

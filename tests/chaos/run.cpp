@@ -42,7 +42,7 @@ bool run(const std::string& lock, std::uint64_t seed, std::chrono::seconds durat
     arena here{lock, seed};
     std::array<int, fault_names.size()> faults{};
     const auto start = now();
-    const auto own_seed = seed + std::hash<std::string>{}(lock); // the locks have different faults
+    const auto own_seed = seed + std::hash<std::string>{}(lock); // each lock gets different faults
     for (const auto& next : plan_faults(own_seed, duration, here.workers(), here.servers())) {
         if (!here.can_cause(next.what)) {
             continue;

@@ -96,7 +96,7 @@ void take_turns(Lock& lock, const recorder& log, int thread, std::uint64_t seed)
         } else {
             log(what::gave_up, thread);
         }
-        // Only a short pause, because a lost release is made up for by the next call.
+        // Keep the pause short, because a lost release is only repeated by the next call.
         std::this_thread::sleep_for(random.between(10us, 20ms));
     }
 }

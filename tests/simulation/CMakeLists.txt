@@ -2,7 +2,7 @@
 #
 # The library in virtual time against a simulated Redis. Scripts run in liblua 5.1 (Debian: liblua5.1-0-dev).
 #
-#   redis/      a simulated server, and tests that hold it to a real one
+#   redis/      a simulated server, and tests that compare it with a real one
 #   world/      clients as fibers, their clocks, and the network between them and the servers
 #   line/       random clients run the script that keeps the waiting line, and a model checks it
 #   workloads/  what clients do with each lock, and what has to be true meanwhile
@@ -28,8 +28,8 @@ target_link_libraries(simulation PRIVATE distlock_simulation_world distlock_deve
 
 set_source_files_properties(redis/scripting.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON) # its class has anonymous members
 
-# Its speed decides how much it finds, so it is optimised in a debug build too: all of it, since the linker takes any one copy of an
-# inline function.
+# The faster the simulation runs, the more it finds, so it is optimised even in a debug build. That has to include all
+# its targets, because the linker may pick any copy of an inline function.
 foreach(target IN ITEMS distlock_simulated_redis distlock_simulation_world distlock_simulation_main simulation)
     target_compile_options(${target} PRIVATE -O2)
 endforeach()
@@ -49,14 +49,15 @@ set(DISTLOCK_SIMULATION_RUNS 300 CACHE STRING "How many seeds of each workload t
 foreach(workload IN ITEMS redis_lock redis_lock_over_a_cluster redis_lock_over_sentinels redis_lock_over_a_pool watched_lock process_lock event_loop
                           fair_lock fair_lock_over_a_cluster shared_locks replicated_lock redlock)
     set(runs ${DISTLOCK_SIMULATION_RUNS})
-    if(workload MATCHES "pool|event_loop") # whose many threads make ten times as many events
+    if(workload MATCHES "pool|event_loop") # their many threads cause ten times as many events
         math(EXPR runs "(${runs} + 9) / 10")
     endif()
     add_test(NAME simulation.${workload} COMMAND simulation --workload ${workload} --runs ${runs})
     set_tests_properties(simulation.${workload} PROPERTIES LABELS simulation TIMEOUT 900 PROCESSORS 2)
 endforeach()
 
-# What must be found: recipes of old articles, mistakes planted in scripts, and mistakes planted in copies of the headers.
+# The simulation must find these bugs: recipes from old articles, and mistakes planted in scripts or in copies of the
+# headers.
 set(finds "again, with its trace")
 foreach(recipe IN ITEMS get_then_del setnx_then_expire getset_timestamp)
     add_test(NAME simulation.finds.${recipe} COMMAND simulation --workload ${recipe} --runs 1000)

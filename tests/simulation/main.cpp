@@ -117,7 +117,7 @@ bool is_true_or_crashes(Question question) {
     return WIFEXITED(status) && WEXITSTATUS(status) == 0;
 }
 
-/// Returns whether the workload finds the mistake, as it has to.
+/// Returns true if the workload finds the mistake, as it should.
 bool finds(const mistake& which, unsigned threads) {
     plant(which);
     const auto what = std::ranges::find(workloads(), which.workload, &workload::name);

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 #
-# What tests and benchmarks share: included as "support/<name>.hpp".
+# Helpers that tests and benchmarks share. Include them as "support/<name>.hpp".
 
 file(GLOB sources CONFIGURE_DEPENDS *.cpp)
 list(FILTER sources EXCLUDE REGEX "[.]test[.]cpp$")
@@ -8,7 +8,8 @@ add_library(distlock_test_support STATIC ${sources})
 target_include_directories(distlock_test_support PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(distlock_test_support PUBLIC distlock::hiredis GTest::gtest PRIVATE distlock_developer)
 
-# Preloaded into a redis-server whose clock a test moves. That program has no sanitizers, so this is built without ours.
+# Preloaded into a redis-server so that a test can move its clock. The server has no sanitizers, so this is built
+# without them too.
 enable_language(C)
 add_library(distlock_clock_shim MODULE clock_shim.c)
 target_compile_definitions(distlock_test_support PRIVATE DISTLOCK_CLOCK_SHIM="$<TARGET_FILE:distlock_clock_shim>")

@@ -62,7 +62,7 @@ unique_fd reserve_port(int port) {
     auto made = new_socket(AF_INET);
     const auto address = loopback(port);
     checked(::bind(made.get(), generic(address), sizeof address), "bind");
-    const int yes = 1; // after bind(), or the port could be one that is already reserved like this
+    const int yes = 1; // set after bind(), which could otherwise pick a port that is already reserved
     checked(::setsockopt(made.get(), SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes), "SO_REUSEADDR");
     return made;
 }

@@ -94,7 +94,7 @@ void doors::open() {
 
 void doors::close() {
     for (auto* const each : {&unix_, &tcp_}) {
-        ::shutdown(each->get(), SHUT_RDWR); // a process that is just being started has copies of them for a moment
+        ::shutdown(each->get(), SHUT_RDWR); // a child process that is just starting holds copies of them for a moment
         each->reset();
     }
 }

@@ -16,7 +16,7 @@
 
 namespace distlock::test {
 
-/// A client that shows every octet which the servers and proxies of the tests send.
+/// A client that exposes the exact octets that test servers and proxies send.
 class raw_client {
 public:
     explicit raw_client(const std::filesystem::path& socket)

@@ -218,7 +218,7 @@ void redis_server::set_clock_offset(std::chrono::milliseconds offset) {
         throw std::logic_error{"set_clock_offset() needs a server with movable_clock"};
     }
     clock_->set(offset);
-    // Valkey 9 reads the clock only once in a millisecond.
+    // Valkey 9 reads the clock only once per millisecond.
     auto redis = connect_admin();
     const auto shows_it = [&] {
         using std::chrono::microseconds;

@@ -19,8 +19,8 @@ struct command {
     std::size_t length = 0; ///< in octets of the input
 };
 
-/// Returns the command at the start of `input`, or nullopt while it is incomplete. A line that is no RESP array is an
-/// inline command.
+/// Returns the command at the start of `input`, or nullopt while it is incomplete. A line that is not a RESP array is
+/// an inline command.
 std::optional<command> read_command(std::string_view input);
 
 /// Returns the length of the reply at the start of `input`, including nested ones, or nullopt while it is incomplete.

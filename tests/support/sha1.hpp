@@ -11,7 +11,7 @@
 namespace distlock::test {
 
 /// SHA-1 of `text` in lower-case hex (FIPS 180-4): the name under which EVALSHA knows a script.
-/// Naming only; nothing here relies on it for security.
+/// It is only used for naming; nothing here relies on it for security.
 inline std::string sha1(std::string_view text) {
     std::array<std::uint32_t, 5> hash{0x67452301, 0xefcdab89, 0x98badcfe, 0x10325476, 0xc3d2e1f0};
     const std::uint64_t bits = std::uint64_t{text.size()} * 8;

@@ -53,8 +53,8 @@ struct stub_answer {
     static stub_answer endless_line();
 };
 
-/// A server whose answers come from a function, on a Unix socket and a port of 127.0.0.1. It stands for servers that do
-/// not exist here, or never should. The function runs on the server's thread, for one command at a time.
+/// A server whose answers come from a function, on a Unix socket and a port of 127.0.0.1. It imitates servers that are
+/// not available here, or that misbehave. The function runs on the server's thread, for one command at a time.
 class stub_server {
 public:
     using handler = std::function<stub_answer(const resp::argv&)>;

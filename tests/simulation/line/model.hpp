@@ -11,8 +11,8 @@
 
 namespace distlock::simulation {
 
-/// A model, without Redis, of what protocol/line_script.hpp has to do with one lock. All times are in ms, except where a
-/// name says us.
+/// A model, without Redis, of how protocol/line_script.hpp must handle one lock. All times are in ms, unless a name
+/// says `us`.
 class line_model {
 public:
     static constexpr std::int64_t readers = 1'000'000'000;
@@ -33,9 +33,9 @@ public:
     /// Returns how long to wait, or nullopt if the caller may take() the lock.
     std::optional<std::int64_t> ask(const question& q);
     void take(const std::string& token, std::int64_t limit, std::int64_t ttl);
-    /// As take(), by a client that ignores the line.
+    /// Like take(), for a client that ignores the line.
     void overtake(const std::string& token, std::int64_t ttl);
-    /// True from then on until the next client is called. Waiters may ask more often during this time.
+    /// True from overtake() until the next client is called. Waiters may ask more often during this time.
     bool is_overtaken() const { return is_overtaken_; }
     /// Returns 1 if the token holds the lock, 0 if it does not, -1 if another one holds it alone.
     int find(const std::string& token) const;

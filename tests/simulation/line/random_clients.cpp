@@ -20,7 +20,7 @@ struct client {
     std::vector<std::size_t> locks{};
     std::int64_t limit = 1;
     std::int64_t since = 0; // us
-    std::int64_t ends = 0;  // us; of its lease, 0: it has none
+    std::int64_t ends = 0;  // us; when its lease ends, 0: it has none
     int asked = 0;          // the step of its last request, 0: it does not wait
     int called = 0;         // the step in which it was called after that
     std::int64_t alive = 0; // ms; it has promised to ask again by then

@@ -99,7 +99,8 @@ public:
     server& operator=(const server&) = delete;
 
     // Clients.
-    /// Returns the reply, or nullopt if the session is now blocked, or was before and runs the command afterwards.
+    /// Returns the reply, or nullopt if the command blocks. If the session is already blocked, queues the command and
+    /// returns nullopt.
     std::optional<reply> execute(session& from, arguments argv);
     /// Returns the replies given to blocked sessions since the last call, oldest first.
     std::vector<wakeup> take_wakeups() { return std::exchange(wakeups_, {}); }

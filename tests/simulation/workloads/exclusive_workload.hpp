@@ -42,7 +42,7 @@ std::uint64_t number_of(const Lock& lock) {
     }
 }
 
-/// The life of one client: lock, hold, extend, release, rest, and the same again, each in one of the ways in which people do it.
+/// The life of one client: it locks, holds, extends, releases and rests in a loop, and varies how it does each step.
 template <class Lock>
 class exclusive_life {
 public:
@@ -150,7 +150,8 @@ protected:
             }
             return;
         }
-        // If the lock was busy, or the command was refused or not sent, no token of ours may be there. After an unknown outcome, one may.
+        // If the lock was busy, or the command was refused or not sent, none of our tokens may remain on the server.
+        // After an unknown outcome, one may.
         if (!ec || ec == errc::refused || ec == errc::unreachable) {
             check_nothing_left("gave up");
         }

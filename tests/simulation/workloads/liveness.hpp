@@ -46,7 +46,7 @@ public:
         }
         const auto now = where_.now();
         const auto holds = [](const auto& each) { return each->held_token && !each->ask(each->held_token).empty(); };
-        // A thread that stands still may be about to use the lock, or to read a reply for the others.
+        // A paused thread may be about to use the lock, or to read a reply for the others.
         const auto sleeps = [](const auto& each) { return each->is_paused(); };
         if (now < settled_at_ || std::ranges::any_of(where_.clients(), holds) ||
             std::ranges::any_of(where_.clients(), sleeps)) {
@@ -78,7 +78,7 @@ private:
         auto* const up = seen.at->serving();
         const auto token = up == nullptr ? std::string_view{} : seen.at->books().live(*up);
         const auto owner = seen.at->books().of(token).owner;
-        const auto may_be_held = [&] { // a client that stands still may not have heard of its grant
+        const auto may_be_held = [&] { // a paused client may not have heard of its grant
             auto& whose = *where_.clients()[static_cast<std::size_t>(owner)];
             return whose.is_paused() || (whose.held_token && whose.ask(whose.held_token) == token);
         };

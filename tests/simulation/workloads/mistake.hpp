@@ -17,7 +17,7 @@ struct mistake {
     std::string_view workload;
     /// Empty if the mistake is in the headers, behind PLANTED(name) (mistakes_in_headers.cmake).
     planted_text in_scripts{};
-    /// Most mistakes are found by one of the first hundred.
+    /// Most mistakes are found within the first hundred seeds.
     static constexpr std::uint64_t seeds = 1000;
 };
 

@@ -76,7 +76,7 @@ private:
         return holder != members_.end() ? std::string_view{(*holder)->token} : std::string_view{};
     }
 
-    /// Notes since when its threads have been waiting for other processes, and not for each other.
+    /// Records since when the process's threads have been waiting for other processes, rather than for each other.
     void note_waits() {
         process_.waits_since.reset();
         if (std::ranges::any_of(members_, &member::inside)) {

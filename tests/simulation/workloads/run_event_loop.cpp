@@ -117,8 +117,8 @@ private:
     std::deque<worker> workers_;
 };
 
-/// A program with an event loop, in which several coroutines want the same lock, each with a lock object of its own. They wait in the room in
-/// which the operations of an Asio program wait.
+/// A program with an event loop, in which several coroutines want the same lock, each with its own lock object. They
+/// use the same waiting_room as the operations of an Asio program.
 class event_driven {
     using connection = basic_hiredis_connection<virtual_clock>;
     using room = detail::waiting_room<event_loop>;
@@ -216,7 +216,7 @@ private:
                 if (*got) {
                     const std::string token{me_.ask([&] { return one.lock.token(); })};
                     all_.enters(one, one.lock, [&](const auto& other) {
-                        // If the server has lost the lock between two grants, either owner may hear of its own first.
+                        // If the server lost the lock between two grants, either owner may learn of its grant first.
                         const auto epoch = books_.epoch();
                         return me_.clock() < other.valid_until && books_.of(other.token).epoch == epoch &&
                                books_.of(token).epoch == epoch;
@@ -242,7 +242,7 @@ private:
         return *got;
     }
 
-    /// Runs `what` on the loop, and waits until it has called its argument.
+    /// Runs `what` on the loop, and waits until it has invoked the callback that it is given.
     template <class What>
     void on_loop(client& me, What what) {
         const auto is_done = std::make_shared<bool>(false);

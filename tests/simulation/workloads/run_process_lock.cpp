@@ -49,7 +49,8 @@ public:
             rest(me_, 10 * parameters::us, 20 * parameters::ms);
             auto& impatient = members_[static_cast<std::size_t>(
                 me_.dice().between(0, static_cast<std::int64_t>(members_.size()) - 1))];
-            // (Without a switch to another fiber: std's stop callbacks depend on the thread, and all fibers run on the same one.)
+            // ask() avoids a switch to another fiber: std's stop callbacks depend on the thread, and all fibers run on
+            // the same one.
             me_.ask([&] { return impatient.stop.request_stop(); });
         }
         members_.clear();
@@ -159,7 +160,7 @@ private:
         if (me.dice().happens(0.2)) {
             const bool kept = shared_.extend(ec);
             say(me, kept ? "extended" : ec ? "could not extend: " + ec.message() : "extended in vain");
-            enter(one); // with another end of the lease
+            enter(one); // records the new end of the lease
             rest(me, parameters::us, drawn.longest_hold);
         }
         return true;
@@ -192,7 +193,7 @@ private:
             const auto outcome = call(one, [&] { return shared_.release(ec); });
             say(me, "released, outcome " + std::to_string(static_cast<int>(outcome)));
         }
-        if (me.dice().happens(0.3)) { // without owning the lock: by a loop around release(), a guard or a mistake
+        if (me.dice().happens(0.3)) { // call again without owning the lock, as a retry loop, a guard or a bug might
             rest(me, parameters::us, 10 * parameters::ms);
             say(me, "calls again");
             unlock(one);

@@ -24,8 +24,8 @@
 #include <variant>
 #include <vector>
 
-/// Locks that several clients may hold together, and locks on several keys. Each client takes another kind of lock each time, so that all
-/// kinds meet on the same keys.
+/// Locks that several clients may hold together, and locks on several keys. Each client picks a kind of lock anew each
+/// time, so that all kinds meet on the same keys.
 namespace distlock::simulation {
 
 namespace {

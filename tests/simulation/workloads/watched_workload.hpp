@@ -134,8 +134,8 @@ private:
         lost_before_ = false;
         extended_ = false;
         told_ = me_.ask([&] { return lock_->stop_token(); });
-        // Like owns_lock(), which cannot be used here because it would notice a loss without any notice. The 1 ms below is
-        // for the watchdog's thread to wake up.
+        // Like owns_lock(), which we cannot call here: it would detect the loss itself, and hide a missing
+        // notification. The 1 ms below gives the watchdog's thread time to wake up.
         me_.held_token = [this] {
             return !told_.stop_requested() && me_.clock() < lock_->valid_until() ? lock_->token() : std::string_view{};
         };

@@ -31,7 +31,7 @@ doors::doors(world& where, site& to, kind what)
 std::vector<std::string> doors::seeds(kind what) {
     std::vector<std::string> all;
     for (std::uint16_t i = 0; i < nodes; ++i) {
-        // A node that is away comes first, as may happen in practice.
+        // In reverse order, so that a node that is away can come first, as may happen in practice.
         const auto port = (what == kind::cluster ? 1 : first_sentinel) + nodes - 1 - i;
         all.push_back("redis://node:" + std::to_string(port));
     }

@@ -106,7 +106,7 @@ void site::replicate() {
 void site::go_down(std::int64_t length) {
     down_until_ = std::max(down_until_, world_.now() + length); // it may be down already
     ++incarnation_;
-    end_blocked(); // all connections end, but only clients that wait for nothing but a reply have to be told
+    end_blocked(); // all connections end, but only clients that are blocked on a reply have to be told
 }
 
 void site::end_blocked() {

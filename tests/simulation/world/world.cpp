@@ -24,7 +24,7 @@ void world::end_lives() noexcept {
     for (auto& each : threads_) {
         each->run_out();
     }
-    for (auto& each : clients_) { // those that stood aside for their threads
+    for (auto& each : clients_) { // finish the clients that stood aside for their threads
         each->run_out();
     }
 }
@@ -144,7 +144,7 @@ std::int64_t client::true_time_of(lease_clock::time_point local) const noexcept 
 }
 
 void client::run() {
-    if (!alive() || running_) { // a killed thread that is run to its end may try to run the thread that does so
+    if (!alive() || running_) { // running_: a killed thread that is being finished may try to run its caller
         return;
     }
     running_ = true;
@@ -190,7 +190,7 @@ void client::run_out() noexcept {
 
 void client::outlive(client& thread) noexcept {
     thread.run_out();
-    while (thread.alive()) { // it is the one that runs this client now, and can only go on when this one stands aside
+    while (thread.alive()) { // that thread is running this client, and can only continue if we stand aside
         stand_aside();
         thread.run_out();
     }

@@ -123,12 +123,12 @@ public:
     void wake();
     /// Kills the process: anything that its code does from now on throws or has no effect.
     void kill();
-    /// Called by its own code: lets time pass until wake() or a moment later. Does not throw.
+    /// Called by its own code: waits for a moment, or until wake() is called. Does not throw.
     void linger() noexcept;
     /// Runs the code of a killed thread to its end.
     void run_out() noexcept;
-    /// Called by the code of a killed client before it destroys what it shares with one of its threads, or with all: returns when they
-    /// have ended.
+    /// Called by the code of a killed client before it destroys data that it shares with its threads. Returns when the
+    /// given thread has ended, or all of them.
     /// @{
     void outlive(client& thread) noexcept;
     void outlive_threads() noexcept;

@@ -13,8 +13,8 @@
 #include <utility>
 #include <vector>
 
-/// A small stand-in for redis-plus-plus, where that is not installed: the names that <distlock/redis_plus_plus.hpp> and its
-/// tests use, with the same meaning, over hiredis.
+/// A small stand-in for redis-plus-plus, used if that is not installed. It implements, over hiredis, the names that
+/// <distlock/redis_plus_plus.hpp> and its tests use.
 namespace sw::redis {
 
 struct Error : std::runtime_error {
@@ -46,7 +46,7 @@ using ReplyUPtr = std::unique_ptr<redisReply, FreeReply>;
 
 class Pipeline;
 
-/// The real one has a pool; this one has a connection, made with the first command.
+/// The real class has a pool. This one has a single connection, which the first command opens.
 class Redis {
 public:
     /// redis://host:port or unix://path, with ?socket_timeout=<n>ms or ?password=<it>.
@@ -138,13 +138,13 @@ private:
 
     std::string place_;
     bool is_unix_ = false;
-    bool is_single_ = false; // from a pipeline: stays with its connection, broken or not
+    bool is_single_ = false; // made by a pipeline: keeps its connection even if that breaks
     std::chrono::milliseconds time_out_{0};
     std::string password_;
     std::shared_ptr<redisContext> context_;
 };
 
-/// Only the way to a connection of one's own.
+/// Supports only redis(), which is how a caller gets a connection of its own.
 class Pipeline {
 public:
     explicit Pipeline(Redis options)
