@@ -10,7 +10,7 @@
 
 namespace with_lock {
 
-/// What somebody has to know of the lock, on stderr.
+/// Writes a message about the lock to stderr.
 inline void complain(const options& about, const std::string& what) {
     const auto server = distlock::parse_url(about.url).address();
     std::cerr << "with_lock: lock \"" + about.key + "\" at " + server + ": " + what + '\n'; // in one piece

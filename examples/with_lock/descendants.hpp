@@ -5,10 +5,10 @@
 
 namespace with_lock {
 
-/// From now on a process that loses its parent becomes a child of ours if it descends from us: nobody gets away.
+/// From now on this process adopts its orphaned descendants, so that signal_descendants() still finds them.
 void keep_descendants();
 
-/// These signals go to every process that descends from this one, whatever its group, session or terminal.
+/// Sends these signals to every process that descends from this one, whatever its group, session or terminal.
 void signal_descendants(std::initializer_list<int> signals);
 
 } // namespace with_lock

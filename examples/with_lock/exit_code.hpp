@@ -5,10 +5,10 @@
 namespace with_lock::exit_code {
 
 inline constexpr int lock_lost = 124;
-inline constexpr int trouble = 125; ///< with_lock's own
+inline constexpr int trouble = 125; ///< with_lock itself has failed
 inline constexpr int cannot_run = 126;
 inline constexpr int not_found = 127;
-inline constexpr int signalled = 128; ///< and the signal's number
+inline constexpr int signalled = 128; ///< plus the signal's number
 
 inline constexpr int held = 0; ///< for --inspect
 inline constexpr int free = 1; ///< for --inspect

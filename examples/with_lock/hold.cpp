@@ -26,7 +26,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// For whoever wonders who has the lock.
+/// The owner label, which --inspect shows.
 std::string host_and_process() {
     std::array<char, 200> host{};
     gethostname(host.data(), host.size() - 1);
@@ -45,7 +45,7 @@ struct reader : distlock::read_write_lock<Conn> {
     }
 };
 
-/// A with_lock that is run by another one with the same key waits for that, which waits for this one.
+/// Warns if a with_lock with the same key has started this one: each would wait for the other.
 void warn_of_nesting(const options& chosen) {
     const char* const around = std::getenv("DISTLOCK_KEY");
     if (around != nullptr && around == chosen.key && chosen.wait != 0ms && !chosen.shared && chosen.permits == 0) {
@@ -53,7 +53,7 @@ void warn_of_nesting(const options& chosen) {
     }
 }
 
-/// False: another owner has kept it.
+/// Returns false if another owner has kept the lock.
 template <class Lock>
 bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
     if (!chosen.wait) {
@@ -149,7 +149,7 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
 } // namespace
 
 int hold(const options& chosen) {
-    std::signal(SIGCHLD, SIG_DFL); // who ignores it gets no exit codes
+    std::signal(SIGCHLD, SIG_DFL); // while it is ignored, waitpid() returns no exit codes
     auto redis = connections_for(chosen);
     supervisor command{chosen}; // before there are threads
     const signal_relay signals{command};

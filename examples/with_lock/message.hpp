@@ -8,11 +8,11 @@
 
 namespace with_lock {
 
-/// What the process that has the lock tells the one that runs the command.
+/// A message from the process that holds the lock to the one that runs the command.
 struct message {
-    /// Not 0: this signal came, and nothing else here counts.
+    /// If not 0, this signal has arrived, and the members about the lease are not set.
     int signal = 0;
-    /// Ctrl-C or Ctrl-\: the terminal has sent it to the command as well.
+    /// Ctrl-C or Ctrl-\: the terminal has sent it to our whole process group.
     bool from_terminal = false;
 
     distlock::lease_clock::time_point valid_until{};

@@ -12,13 +12,13 @@ namespace with_lock {
 /// What the command line says.
 struct options {
     std::string key;
-    /// With its arguments.
+    /// The program and its arguments.
     std::vector<std::string> command;
     std::string url = "redis://127.0.0.1:6379";
     std::chrono::milliseconds ttl = std::chrono::seconds{30};
     /// The lock stays taken for this long, however soon the command ends.
     std::chrono::milliseconds min_hold{0};
-    /// How long to wait for the lock; nothing: for ever.
+    /// How long to wait for the lock; for ever if not set.
     std::optional<std::chrono::milliseconds> wait;
     /// The exit code when another owner has kept the lock.
     int conflict_exit_code = 1;

@@ -15,7 +15,7 @@
 
 namespace with_lock {
 
-/// Connections to the chosen server, with TLS for rediss://. OpenSSL's SSL_CERT_FILE can name an authority of one's own.
+/// Connections to the chosen server, with TLS for rediss://. OpenSSL's SSL_CERT_FILE can name your own certificate authority.
 inline distlock::pool<> connections_for(const options& chosen) {
     using namespace std::chrono_literals;
     // A cron job should run on a busy machine too; but a connection that is dead has to be noticed in time to renew the lock.

@@ -4,22 +4,23 @@
 #include "signals.hpp"
 #include "supervisor.hpp"
 
+#include <atomic>
 #include <csignal>
 #include <stop_token>
 #include <thread>
 
 namespace with_lock {
 
-/// For as long as it lives, signals do not end with_lock: they end its wait for the lock, or else reach the command.
+/// While this object exists, signals do not end with_lock. They end its wait for the lock, or are passed on to the command.
 class signal_relay {
 public:
     explicit signal_relay(const supervisor& to)
         : signals_{signals_for_the_command()} {
-        sigaddset(&signals_, last_one());
+        sigaddset(&signals_, wakes_up());
         pthread_sigmask(SIG_BLOCK, &signals_, nullptr); // before there is a thread that could get them
         thread_ = std::thread{[this, &to] {
             siginfo_t got{};
-            for (int signal = 0; signal != last_one(); signal = sigwaitinfo(&signals_, &got)) {
+            for (int signal = 0; !is_over_; signal = sigwaitinfo(&signals_, &got)) {
                 if (signal > 0) { // not when Ctrl-Z and fg have interrupted the call
                     stop_.request_stop();
                     const bool from_keyboard = signal == SIGINT || signal == SIGQUIT;
@@ -31,7 +32,8 @@ public:
     signal_relay(const signal_relay&) = delete;
     signal_relay& operator=(const signal_relay&) = delete;
     ~signal_relay() {
-        pthread_kill(thread_.native_handle(), last_one());
+        is_over_ = true;
+        pthread_kill(thread_.native_handle(), wakes_up());
         thread_.join();
     }
 
@@ -39,10 +41,11 @@ public:
     std::stop_token stop_token() const { return stop_.get_token(); }
 
 private:
-    static int last_one() { return SIGRTMIN; }
+    static int wakes_up() { return SIGRTMIN; }
 
     sigset_t signals_;
     std::stop_source stop_;
+    std::atomic<bool> is_over_{false};
     std::thread thread_;
 };
 

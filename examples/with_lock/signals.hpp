@@ -5,16 +5,23 @@
 
 namespace with_lock {
 
-/// What people send to end a program, or to tell it something. Without those that whoever started with_lock ignores, as nohup does.
+/// The signals that would end with_lock, and that the command gets instead. Those that were ignored at the start, as under nohup, stay ignored.
 inline sigset_t signals_for_the_command() {
     sigset_t all{};
     sigemptyset(&all);
-    for (const int each : {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2}) {
+    const auto add = [&all](int signal) {
         struct sigaction now {};
-        sigaction(each, nullptr, &now);
+        sigaction(signal, nullptr, &now);
         if (now.sa_handler != SIG_IGN) {
-            sigaddset(&all, each);
+            sigaddset(&all, signal);
         }
+    };
+    for (const int each : {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGPIPE,
+                           SIGXCPU, SIGXFSZ, SIGIO, SIGPWR, SIGABRT}) {
+        add(each);
+    }
+    for (int each = SIGRTMIN; each <= SIGRTMAX; ++each) {
+        add(each);
     }
     return all;
 }

@@ -33,7 +33,7 @@ pid_t start(std::vector<std::string> command, const lock_environment& lock, cons
         return child;
     }
     prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() != parent) { // it died before that counted
+    if (getppid() != parent) { // the parent died before prctl() took effect
         _exit(exit_code::trouble);
     }
     sigprocmask(SIG_SETMASK, &blocked, nullptr);

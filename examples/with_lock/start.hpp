@@ -16,7 +16,7 @@ struct lock_environment {
     std::uint64_t fence; // 0: none
 };
 
-/// Starts the command, with `blocked` signals, and returns its process. It is killed when the caller dies. Where it cannot be run it ends
+/// Starts the command with the signal mask `blocked`, and returns its pid. It is killed when the caller dies. If it cannot be run, it ends
 /// with exit_code::not_found or exit_code::cannot_run, after a message.
 pid_t start(std::vector<std::string> command, const lock_environment& lock, const sigset_t& blocked);
 

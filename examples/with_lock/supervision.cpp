@@ -40,7 +40,7 @@ supervision::supervision(const options& chosen, int socket, const sigset_t& bloc
 int supervision::run() {
     receive();
     if (orphaned_) {
-        return exit_code::trouble; // the lock was not to be had, and nobody asks for this code
+        return exit_code::trouble; // the parent did not get the lock, and ignores this code
     }
     if (const int signal = signal_before_start()) {
         return exit_code::signalled + signal;
@@ -57,7 +57,7 @@ int supervision::run() {
         wait_for_news();
     }
     if (WIFSIGNALED(status_)) {
-        end_all(); // it has not finished, so neither has what it was waiting for
+        end_all(); // it was cut short, so its children may still be at work
         return exit_code::signalled + WTERMSIG(status_);
     }
     return WEXITSTATUS(status_);
@@ -79,10 +79,13 @@ void supervision::receive() {
         early_signal_ = news.signal;
     } else if (!news.from_terminal) {
         kill(command_, news.signal);
+    } else if (const auto group = getpgid(command_); group > 0 && group != getpgrp()) {
+        killpg(group, news.signal); // as the terminal would: a shell only acts on it when its child has ended
+        killpg(group, SIGCONT);     // it is stopped if it has tried to read from the terminal
     }
 }
 
-/// Also Ctrl-C at the very moment when the lock was had.
+/// Returns a signal that has arrived before the command starts, or 0. That includes a Ctrl-C just as the lock was granted.
 int supervision::signal_before_start() const {
     sigset_t pending{};
     sigpending(&pending);
@@ -95,7 +98,7 @@ int supervision::signal_before_start() const {
     return early_signal_;
 }
 
-/// Buries what the command has left behind, too.
+/// Also reaps the orphans of the command.
 bool supervision::has_ended() {
     int status = 0;
     for (pid_t ended = 0; (ended = waitpid(-1, &status, WNOHANG)) > 0;) {
@@ -129,18 +132,18 @@ void supervision::wait_for_news() {
     }
 }
 
-/// All that descends from the command: TERM, and then KILL.
+/// Ends the command and all its descendants, first with TERM and then with KILL.
 void supervision::end_all() {
     const auto begun = lease_clock::now();
     const auto kill_at = std::min(begun + margin_ / 2, lease_.valid_until - margin_ / 2);
     const auto give_up_at = std::max(begun, kill_at) + 10s;
-    signal_descendants({SIGTERM, SIGCONT});      // who is suspended would not notice without the second one
+    signal_descendants({SIGTERM, SIGCONT});      // a suspended process needs CONT to notice TERM
     while (waitpid(-1, nullptr, WNOHANG) >= 0) { // until there is no child
         const auto now = lease_clock::now();
         if (now >= kill_at) {
             signal_descendants({SIGKILL}); // again and again: some may have been forked meanwhile
         }
-        if (now >= give_up_at) { // another user's, by sudo
+        if (now >= give_up_at) { // it may belong to another user, after sudo
             complain(chosen_, "a process of the command cannot be killed, and goes on WITHOUT THE LOCK");
             return;
         }

@@ -17,7 +17,7 @@ namespace with_lock {
 class supervision {
 public:
     /// Messages come from `socket`. When it is closed, the process that has the lock is dead. All signals have to be blocked; the command
-    /// starts with `blocked` ones.
+    /// starts with the signal mask `blocked`.
     supervision(const options& chosen, int socket, const sigset_t& blocked);
 
     /// Returns the exit code.
@@ -40,7 +40,7 @@ private:
     duration margin_;
     int socket_;
     sigset_t blocked_;
-    int child_ended_ = -1; // readable then
+    int child_ended_ = -1; // becomes readable when a child ends
     message lease_;
     int early_signal_ = 0;
     bool orphaned_ = false;

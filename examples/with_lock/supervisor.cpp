@@ -43,7 +43,7 @@ supervisor::supervisor(const options& chosen) {
     sigset_t all{};
     sigset_t blocked{};
     sigfillset(&all);
-    sigprocmask(SIG_SETMASK, &all, &blocked); // what ends or suspends the others leaves the new process alone
+    sigprocmask(SIG_SETMASK, &all, &blocked); // so that no signal ends or suspends the new process
     process_ = fork();
     if (process_ == 0) {
         close(ends[0]);
@@ -64,7 +64,7 @@ supervisor::~supervisor() {
 }
 
 void supervisor::tell(const message& news) const {
-    send(socket_, &news, sizeof news, MSG_NOSIGNAL); // where nobody is left, wait() says why
+    send(socket_, &news, sizeof news, MSG_NOSIGNAL); // if the supervisor is gone, wait() says why
 }
 
 bool supervisor::ends_within(std::chrono::milliseconds time) const {

@@ -21,9 +21,9 @@ public:
     /// Ends it, if it has not run the command yet.
     ~supervisor();
 
-    /// From any thread.
+    /// Any thread may call this.
     void tell(const message& news) const;
-    /// Waits for its end; false when the time is over.
+    /// Returns false if the supervisor has not ended within this time.
     bool ends_within(std::chrono::milliseconds time) const;
     /// After ends_within(): true if it has ended the command because the lock was lost, or nearly so.
     bool has_given_up() const;

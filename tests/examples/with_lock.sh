@@ -178,7 +178,7 @@ inspect)
     ;;
 signals)
     start_server
-    for signal in TERM INT HUP QUIT USR1; do
+    for signal in TERM INT HUP QUIT USR1 ALRM PIPE XCPU PWR ABRT RTMIN RTMAX; do
         rm -f "$folder/begun"
         # bash starts what is in the background with INT and QUIT ignored.
         env --default-signal "$with_lock" job -- bash -c "
@@ -311,6 +311,14 @@ terminal)
     ends 'a command at a terminal' 3
     expect_part 'the screen' "$(<"$folder/screen")" 'read something'
     expect 'how often it was interrupted' "$(grep -c interrupted "$folder/screen")" 1
+    exec 9>&-
+    rm "$folder/keys"
+
+    # The terminal does not reach a command in a process group of its own.
+    open_terminal "'$with_lock' job -- setsid bash -c 'echo >$folder/apart; sleep 30; :'"
+    eventually there apart
+    printf '\003' >&9
+    ends 'a command in its own process group' 130
     exec 9>&-
     rm "$folder/keys"
 
