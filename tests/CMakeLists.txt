@@ -25,10 +25,11 @@ function(distlock_test_program target label shards)
     add_executable(${target} ${ARGN})
     target_link_libraries(${target} PRIVATE distlock_test_support GTest::gtest_main distlock_developer)
     target_precompile_headers(${target} PRIVATE ${PROJECT_SOURCE_DIR}/tests/precompiled.hpp)
+    set_target_properties(${target} PROPERTIES UNITY_BUILD_BATCH_SIZE 0)
     distlock_shards(${target} ${label} ${shards} "-${slow_tests}")
 endfunction()
 
-# tests/run compiles several files as one (CMAKE_UNITY_BUILD), since most of the work is what they have in common. Each has to compile
+# tests/run compiles a program's files as one (CMAKE_UNITY_BUILD), since most of the work is what they have in common. Each has to compile
 # by itself all the same. The largest stays alone, so that two processors have something to do to the end.
 set_source_files_properties(server/contract.test.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
@@ -88,7 +89,7 @@ list(JOIN without "," words)
 add_custom_command(OUTPUT ${snippets} DEPENDS ${guides} documentation/extract.awk
                    COMMAND awk -v without=${words} -f ${CMAKE_CURRENT_SOURCE_DIR}/documentation/extract.awk ${guides} > ${snippets})
 list(APPEND server_sources ${snippets})
-set_source_files_properties(${snippets} documentation/snippets.test.cpp documentation/access_rights.test.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
+set_source_files_properties(${snippets} documentation/snippets.test.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 add_test(NAME documentation.check COMMAND awk -f ${CMAKE_CURRENT_SOURCE_DIR}/documentation/check.awk ${guides})
 add_test(NAME documentation.check_refuses
          COMMAND awk -f ${CMAKE_CURRENT_SOURCE_DIR}/documentation/check.awk ${CMAKE_CURRENT_SOURCE_DIR}/documentation/bad.txt)

@@ -13,24 +13,24 @@ namespace distlock::detail {
 namespace {
 
 using namespace std::chrono_literals;
-using all = crowds<lease_clock>;
+using all_waiters = crowds<lease_clock>;
 
 lease_clock::time_point since(lease_clock::duration age) { return lease_clock::now() - age; }
 
-bool has_turn(all::place& it) { return it.wait({}, {}); }
+bool has_turn(all_waiters::place& it) { return it.wait({}, {}); }
 
 TEST(Crowds, one_for_each_key_has_the_turn) {
-    all waiting;
-    all::place first{waiting, "a", since(0s)};
-    all::place second{waiting, "a", since(0s)};
-    all::place other{waiting, "b", since(0s)};
+    all_waiters waiting;
+    all_waiters::place first{waiting, "a", since(0s)};
+    all_waiters::place second{waiting, "a", since(0s)};
+    all_waiters::place other{waiting, "b", since(0s)};
     EXPECT_TRUE(has_turn(first));
     EXPECT_FALSE(has_turn(second));
     EXPECT_TRUE(has_turn(other));
 }
 
 TEST(Crowds, remembers_which_key_was_contended) {
-    all waiting;
+    all_waiters waiting;
     waiting.note_contended("a", true);
     EXPECT_TRUE(waiting.was_contended("a"));
     EXPECT_FALSE(waiting.was_contended("b"));
@@ -39,11 +39,11 @@ TEST(Crowds, remembers_which_key_was_contended) {
 }
 
 TEST(Crowds, who_has_waited_for_longest_is_next) {
-    all waiting;
-    std::optional<all::place> first;
+    all_waiters waiting;
+    std::optional<all_waiters::place> first;
     first.emplace(waiting, "a", since(1s));
-    all::place late{waiting, "a", since(0s)};
-    std::optional<all::place> early;
+    all_waiters::place late{waiting, "a", since(0s)};
+    std::optional<all_waiters::place> early;
     early.emplace(waiting, "a", since(5s)); // it waited before, left, and is back
     EXPECT_TRUE(has_turn(*first));
     EXPECT_FALSE(has_turn(*early)) << "the turn is not taken from anybody";
@@ -55,19 +55,19 @@ TEST(Crowds, who_has_waited_for_longest_is_next) {
 }
 
 TEST(Crowds, the_next_one_is_woken) {
-    all waiting;
-    auto first = std::make_unique<all::place>(waiting, "a", since(0s));
+    all_waiters waiting;
+    auto first = std::make_unique<all_waiters::place>(waiting, "a", since(0s));
     std::jthread next{[&] {
-        all::place mine{waiting, "a", since(0s)};
+        all_waiters::place mine{waiting, "a", since(0s)};
         EXPECT_TRUE(mine.wait(lease_clock::now() + 1min, {}));
     }};
     first.reset();
 }
 
 TEST(Crowds, a_stop_and_a_deadline_end_the_wait) {
-    all waiting;
-    const all::place first{waiting, "a", since(0s)};
-    all::place second{waiting, "a", since(0s)};
+    all_waiters waiting;
+    const all_waiters::place first{waiting, "a", since(0s)};
+    all_waiters::place second{waiting, "a", since(0s)};
     const auto begun = lease_clock::now();
     EXPECT_FALSE(second.wait(begun + 20ms, {}));
     EXPECT_GE(lease_clock::now(), begun + 20ms);

@@ -1,11 +1,10 @@
 // SPDX-License-Identifier: MIT
 //
 // The rights that the guide asks for suffice for every lock, in any database.
-#include "documentation/frame.hpp"
 #include "support/server_test.hpp"
 
+#include <distlock/distlock.hpp>
 #include <distlock/hiredis.hpp>
-#include <distlock/quorum.hpp>
 
 #include <gtest/gtest.h>
 
@@ -15,6 +14,8 @@
 #include <thread>
 #include <utility>
 #include <vector>
+
+extern const std::string access_rule; // see frame.hpp
 
 namespace distlock::test {
 namespace {

@@ -10,7 +10,7 @@ namespace {
 
 using protocol::exclusive;
 
-constexpr std::int64_t number = 1'700'000'000'000'000;
+constexpr std::int64_t a_fence = 1'700'000'000'000'000;
 
 std::vector<word> fenced_set(word token) {
     return {"EVALSHA", sha1_of(exclusive::acquire_fenced_script), "2", "k", "{k}:distlock.fence", std::move(token),
@@ -31,8 +31,8 @@ protected:
 
 TEST_F(Fencing, comes_with_the_grant_in_one_round_trip) {
     EXPECT_EQ(lock.fence(), 0U);
-    acquire(number);
-    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(number));
+    acquire(a_fence);
+    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(a_fence));
     EXPECT_EQ(redis.calls().size(), 1U);
     EXPECT_EQ(lock.valid_until(), manual_clock::start() + 10s - 102ms);
     expect_release();
@@ -43,51 +43,51 @@ TEST_F(Fencing, the_script_goes_by_its_text_to_a_server_that_does_not_know_it) {
     redis
         .expect({"EVAL", std::string{exclusive::acquire_fenced_script.text}, "2", "k", "{k}:distlock.fence",
                  capture(token), "10000"})
-        .answers(reply::integer(number));
+        .answers(reply::integer(a_fence));
     EXPECT_TRUE(lock.try_lock());
-    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(number));
+    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(a_fence));
     expect_release();
 }
 
 TEST_F(Fencing, behind_an_unlock_is_one_exchange_for_both) {
     scripted_pipeline pipeline;
     pipelined_lock piped{pipeline, "k", {.ttl = 10s, .fenced = true}};
-    pipeline.expect(fenced_set(capture(token))).answers(reply::integer(number));
+    pipeline.expect(fenced_set(capture(token))).answers(reply::integer(a_fence));
     piped.lock();
     pipeline.expect(del(same_as(token))).answers(yes()).after(1ms);
     pipeline.expect(fenced_set(capture(token2))).answers(no_script());
     pipeline
         .expect({"EVAL", std::string{exclusive::acquire_fenced_script.text}, "2", "k", "{k}:distlock.fence",
                  same_as(token2), "10000"})
-        .answers(reply::integer(number + 1));
+        .answers(reply::integer(a_fence + 1));
     piped.unlock();
     piped.lock();
-    EXPECT_EQ(piped.fence(), static_cast<std::uint64_t>(number + 1));
+    EXPECT_EQ(piped.fence(), static_cast<std::uint64_t>(a_fence + 1));
     EXPECT_EQ(piped.last_release(), release_outcome::released);
     pipeline.expect(del(same_as(token2))).answers(yes());
 }
 
 TEST_F(Fencing, stays_after_the_hold_and_is_another_in_the_next) {
-    acquire(number);
+    acquire(a_fence);
     expect_release();
     lock.unlock();
-    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(number)) << "of the last hold";
-    acquire(number + 5);
-    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(number + 5));
+    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(a_fence)) << "of the last hold";
+    acquire(a_fence + 5);
+    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(a_fence + 5));
     expect_release();
 }
 
 TEST_F(Fencing, stays_after_a_loss) {
-    acquire(number);
+    acquire(a_fence);
     manual_clock::advance(1h);
     EXPECT_FALSE(lock.owns_lock());
     EXPECT_EQ(lock.lost(), loss_reason::expired);
-    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(number)) << "a late write has to show it";
+    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(a_fence)) << "a late write has to show it";
     expect_release();
 }
 
 TEST_F(Fencing, stays_through_attempts_that_failed) {
-    acquire(number);
+    acquire(a_fence);
     expect_release();
     lock.unlock();
     redis.expect(fenced_set(any())).answers(reply::nil());
@@ -98,11 +98,11 @@ TEST_F(Fencing, stays_through_attempts_that_failed) {
     EXPECT_FALSE(lock.try_lock(ec));
     EXPECT_EQ(ec, errc::refused);
     EXPECT_NE(lock.last_error().find("the fencing counter holds no usable number"), std::string::npos);
-    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(number));
+    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(a_fence));
 }
 
 TEST_F(Fencing, a_grant_that_came_too_late_was_no_hold_and_has_no_number) {
-    redis.expect(fenced_set(capture(token))).answers(reply::integer(number)).after(9898ms);
+    redis.expect(fenced_set(capture(token))).answers(reply::integer(a_fence)).after(9898ms);
     expect_release();
     EXPECT_FALSE(lock.try_lock(ec));
     EXPECT_EQ(ec, errc::lease_too_short);
@@ -115,7 +115,7 @@ TEST_F(Fencing, an_unfenced_grants_answer_is_none_and_the_other_way_round) {
     EXPECT_FALSE(lock.try_lock(ec));
     EXPECT_EQ(ec, errc::protocol);
     blocking_lock plain{redis, "k", {.ttl = 10s}};
-    redis.expect(set(capture(token2))).answers(reply::integer(number));
+    redis.expect(set(capture(token2))).answers(reply::integer(a_fence));
     redis.expect(del(same_as(token2))).answers(gone());
     EXPECT_FALSE(plain.try_lock(ec));
     EXPECT_EQ(ec, errc::protocol);
@@ -124,21 +124,21 @@ TEST_F(Fencing, an_unfenced_grants_answer_is_none_and_the_other_way_round) {
 TEST_F(Fencing, an_unanswered_grant_is_taken_back_and_asked_for_again_with_another_token) {
     redis.expect(fenced_set(capture(token))).fails(errc::unknown_outcome);
     redis.expect(del(same_as(token))).answers(yes());
-    redis.expect(fenced_set(capture(token2))).answers(reply::integer(number));
+    redis.expect(fenced_set(capture(token2))).answers(reply::integer(a_fence));
     EXPECT_TRUE(lock.try_lock(ec));
     EXPECT_NE(token, token2);
-    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(number));
+    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(a_fence));
     redis.expect(del(same_as(token2))).answers(yes());
 }
 
 TEST_F(Fencing, an_extension_keeps_the_counter_too_and_the_number_stays) {
-    acquire(number);
+    acquire(a_fence);
     redis
         .expect({"EVALSHA", sha1_of(exclusive::extend_fenced_script), "2", "k", "{k}:distlock.fence", same_as(token),
                  "60000"})
         .answers(yes());
     EXPECT_TRUE(lock.extend(1min));
-    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(number));
+    EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(a_fence));
     expect_release();
 }
 
@@ -173,7 +173,7 @@ TEST_F(Fencing, a_key_without_side_keys_is_refused_before_any_io) {
 TEST_F(Fencing, the_counter_of_a_tagged_key_keeps_its_tag) {
     blocking_lock tagged{redis, "a{b}c", {.ttl = 10s, .fenced = true}};
     redis.expect({"EVALSHA", any(), "2", "a{b}c", "a{b}c:distlock.fence", any(), "10000"})
-        .answers(reply::integer(number));
+        .answers(reply::integer(a_fence));
     EXPECT_TRUE(tagged.try_lock());
     redis.expect({"EVALSHA", any(), "1", "a{b}c", any()}).answers(yes());
 }

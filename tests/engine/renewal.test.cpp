@@ -21,7 +21,7 @@ using time_point = lease_clock::time_point;
 using strings = std::vector<std::string>;
 using result = renewal::result;
 
-constexpr time_point sent{1h};
+constexpr time_point requested{1h};
 constexpr time_point never = time_point::max();
 
 struct note_taker : observer {
@@ -34,11 +34,11 @@ struct note_taker : observer {
     strings notes;
 };
 
-/// A lease of 30 s, requested at `sent` and granted 5 ms later. The test makes the calls that a watchdog would make.
+/// A lease of 30 s, asked for at `requested` and granted 5 ms later. The test makes the calls that a watchdog would make.
 struct lease {
     explicit lease(lock_options chosen = {})
         : options{std::move(chosen)} {
-        held.grant(sent, sent + 5ms, options.ttl);
+        held.grant(requested, requested + 5ms, options.ttl);
         it.begin();
     }
 
@@ -86,68 +86,68 @@ reply taken() { return reply::integer(-1); }
 
 TEST(Renewal, is_due_a_third_of_the_ttl_after_the_grant_was_asked_for) {
     lease one;
-    EXPECT_EQ(one.it.due(), sent + 10s);
+    EXPECT_EQ(one.it.due(), requested + 10s);
     EXPECT_EQ(one.it.tolerance(), 1s);
-    EXPECT_EQ(one.it.alarm(), validity(sent, 30s)) << "there is nothing to tell before";
-    EXPECT_EQ(one.tell(sent + 10s), strings{});
+    EXPECT_EQ(one.it.alarm(), validity(requested, 30s)) << "there is nothing to tell before";
+    EXPECT_EQ(one.tell(requested + 10s), strings{});
 }
 
 TEST(Renewal, is_due_a_third_of_the_ttl_after_the_last_one_was_sent) {
     lease one;
-    EXPECT_EQ(one.send(sent + 11s), "30000");
-    EXPECT_EQ(one.it.answered(yes(), sent + 13s), result::renewed);
-    EXPECT_EQ(one.it.due(), sent + 21s) << "sent, not answered";
-    EXPECT_EQ(one.held.valid_until(), validity(sent + 11s, 30s));
-    EXPECT_EQ(one.send_and_answer(sent + 21s, yes()), result::renewed);
-    EXPECT_EQ(one.it.due(), sent + 31s);
+    EXPECT_EQ(one.send(requested + 11s), "30000");
+    EXPECT_EQ(one.it.answered(yes(), requested + 13s), result::renewed);
+    EXPECT_EQ(one.it.due(), requested + 21s) << "sent, not answered";
+    EXPECT_EQ(one.held.valid_until(), validity(requested + 11s, 30s));
+    EXPECT_EQ(one.send_and_answer(requested + 21s, yes()), result::renewed);
+    EXPECT_EQ(one.it.due(), requested + 31s);
 }
 
 TEST(Renewal, is_of_the_token_that_its_owner_has_now) {
     lease one;
     one.token = "other";
     protocol::command command;
-    EXPECT_TRUE(one.it.write(command, sent + 10s));
+    EXPECT_TRUE(one.it.write(command, requested + 10s));
     EXPECT_EQ(command.argv()[4], "other");
 }
 
 TEST(Renewal, begins_anew_with_the_next_hold) {
     lease one;
-    one.send_and_answer(sent + 10s, taken());
-    EXPECT_EQ(one.tell(sent + 11s), strings{"lost k 2"});
+    one.send_and_answer(requested + 10s, taken());
+    EXPECT_EQ(one.tell(requested + 11s), strings{"lost k 2"});
     one.held.end();
-    one.held.grant(sent + 1min, sent + 1min, 30s);
+    one.held.grant(requested + 1min, requested + 1min, 30s);
     one.it.begin();
-    EXPECT_EQ(one.it.due(), sent + 1min + 10s);
-    EXPECT_EQ(one.tell(sent + 1min), strings{});
-    EXPECT_EQ(one.send_and_answer(sent + 1min + 10s, yes()), result::renewed);
+    EXPECT_EQ(one.it.due(), requested + 1min + 10s);
+    EXPECT_EQ(one.tell(requested + 1min), strings{});
+    EXPECT_EQ(one.send_and_answer(requested + 1min + 10s, yes()), result::renewed);
 }
 
 TEST(Renewal, after_its_owner_extended_it_is_due_two_thirds_of_the_ttl_before_the_end) {
     lease one;
-    one.held.extend(sent + 1s, 1min);
+    one.held.extend(requested + 1s, 1min);
     one.it.begin();
-    EXPECT_EQ(one.it.due(), validity(sent + 1s, 1min) + drift_allowance(30s) - 20s);
-    one.held.extend(sent + 2s, 1s);
+    EXPECT_EQ(one.it.due(), validity(requested + 1s, 1min) + drift_allowance(30s) - 20s);
+    one.held.extend(requested + 2s, 1s);
     one.it.begin();
-    EXPECT_LE(one.it.due(), sent + 2s) << "at once";
+    EXPECT_LE(one.it.due(), requested + 2s) << "at once";
 }
 
 TEST(Renewal, a_lease_as_long_as_it_can_be_needs_none_and_still_has_its_alarm) {
     lease one;
-    EXPECT_EQ(one.send(sent), "") << "it would add nothing";
+    EXPECT_EQ(one.send(requested), "") << "it would add nothing";
     EXPECT_EQ(one.it.due(), never);
-    EXPECT_EQ(one.it.alarm(), validity(sent, 30s));
+    EXPECT_EQ(one.it.alarm(), validity(requested, 30s));
 }
 
 // ---- telling
 
 TEST(Renewal, tells_of_a_renewal_once) {
     lease one;
-    one.send_and_answer(sent + 10s, yes());
+    one.send_and_answer(requested + 10s, yes());
     EXPECT_EQ(one.it.alarm(), time_point::min()) << "now";
-    EXPECT_EQ(one.tell(sent + 10s + 2ms), (strings{"renewed k " + std::to_string(30'000 - 302 - 2)}));
-    EXPECT_EQ(one.it.alarm(), validity(sent + 10s, 30s));
-    EXPECT_EQ(one.tell(sent + 10s + 2ms), strings{});
+    EXPECT_EQ(one.tell(requested + 10s + 2ms), (strings{"renewed k " + std::to_string(30'000 - 302 - 2)}));
+    EXPECT_EQ(one.it.alarm(), validity(requested + 10s, 30s));
+    EXPECT_EQ(one.tell(requested + 10s + 2ms), strings{});
 }
 
 TEST(Renewal, has_nothing_to_tell_of_a_renewal_where_nobody_listens) {
@@ -156,19 +156,19 @@ TEST(Renewal, has_nothing_to_tell_of_a_renewal_where_nobody_listens) {
     renewal it{{one.protocol, one.key, one.token, one.held, deaf, one.options}};
     it.begin();
     protocol::command command;
-    EXPECT_TRUE(it.write(command, sent + 10s));
-    it.answered(yes(), sent + 10s);
-    EXPECT_FALSE(it.take_news(sent + 10s).any());
-    EXPECT_EQ(it.alarm(), validity(sent + 10s, 30s));
+    EXPECT_TRUE(it.write(command, requested + 10s));
+    it.answered(yes(), requested + 10s);
+    EXPECT_FALSE(it.take_news(requested + 10s).any());
+    EXPECT_EQ(it.alarm(), validity(requested + 10s, 30s));
 }
 
 TEST(Renewal, of_the_last_hold_is_not_told_in_the_next) {
     lease one;
-    one.send_and_answer(sent + 10s, yes());
+    one.send_and_answer(requested + 10s, yes());
     one.held.end();
-    one.held.grant(sent + 11s, sent + 11s, 30s);
+    one.held.grant(requested + 11s, requested + 11s, 30s);
     one.it.begin();
-    EXPECT_EQ(one.tell(sent + 11s), strings{});
+    EXPECT_EQ(one.tell(requested + 11s), strings{});
 }
 
 // ---- trouble
@@ -176,14 +176,14 @@ TEST(Renewal, of_the_last_hold_is_not_told_in_the_next) {
 // Faults 23 and 27 of other lock libraries.
 TEST(Renewal, case_23_that_fails_is_tried_again_soon_until_the_lease_is_over) {
     lease one;
-    for (auto now = sent + 10s; now < validity(sent, 30s); now = one.it.due()) {
+    for (auto now = requested + 10s; now < validity(requested, 30s); now = one.it.due()) {
         one.send_in_vain(now, errc::unreachable);
         EXPECT_EQ(one.it.due(), now + 1ms + 1s);
-        EXPECT_EQ(one.held.valid_until(), validity(sent, 30s));
-        EXPECT_EQ(one.it.alarm(), validity(sent, 30s)) << "no loss yet";
+        EXPECT_EQ(one.held.valid_until(), validity(requested, 30s));
+        EXPECT_EQ(one.it.alarm(), validity(requested, 30s)) << "no loss yet";
     }
-    EXPECT_EQ(one.tell(validity(sent, 30s) - 1ns), strings{});
-    EXPECT_EQ(one.tell(validity(sent, 30s)), strings{"lost k 3"}) << "unreachable";
+    EXPECT_EQ(one.tell(validity(requested, 30s) - 1ns), strings{});
+    EXPECT_EQ(one.tell(validity(requested, 30s)), strings{"lost k 3"}) << "unreachable";
     EXPECT_EQ(one.it.due(), never);
     EXPECT_EQ(one.it.alarm(), never);
 }
@@ -200,54 +200,54 @@ TEST(Renewal, the_next_try_comes_neither_in_a_storm_nor_late) {
 
 TEST(Renewal, without_an_answer_never_promises_more_than_it_asked_for) {
     lease one;
-    one.send_in_vain(sent + 10s, errc::unknown_outcome);
-    EXPECT_EQ(one.held.valid_until(), validity(sent, 30s)) << "not confirmed";
+    one.send_in_vain(requested + 10s, errc::unknown_outcome);
+    EXPECT_EQ(one.held.valid_until(), validity(requested, 30s)) << "not confirmed";
     EXPECT_TRUE(one.held.extension_pending());
     EXPECT_EQ(one.send_and_answer(one.it.due(), yes()), result::renewed);
-    EXPECT_EQ(one.held.valid_until(), validity(sent + 11s + 1ms, 30s));
-    EXPECT_EQ(one.it.due(), sent + 11s + 1ms + 10s);
+    EXPECT_EQ(one.held.valid_until(), validity(requested + 11s + 1ms, 30s));
+    EXPECT_EQ(one.it.due(), requested + 11s + 1ms + 10s);
 }
 
 TEST(Renewal, comes_as_often_as_an_unanswered_short_extension_asks_for) {
     lease one;
-    one.held.extension_unknown(sent + 1s, 3s);
-    EXPECT_EQ(one.send_and_answer(sent + 2s, yes()), result::renewed);
-    EXPECT_EQ(one.held.valid_until(), validity(sent + 2s, 3s)) << "it may still cut the lease short";
-    EXPECT_EQ(one.it.due(), sent + 2s + 1s);
+    one.held.extension_unknown(requested + 1s, 3s);
+    EXPECT_EQ(one.send_and_answer(requested + 2s, yes()), result::renewed);
+    EXPECT_EQ(one.held.valid_until(), validity(requested + 2s, 3s)) << "it may still cut the lease short";
+    EXPECT_EQ(one.it.due(), requested + 2s + 1s);
 }
 
 TEST(Renewal, that_was_not_sent_leaves_nothing_pending) {
     lease one;
-    one.send_in_vain(sent + 10s, errc::unreachable);
+    one.send_in_vain(requested + 10s, errc::unreachable);
     EXPECT_FALSE(one.held.extension_pending());
     EXPECT_EQ(one.held.overdue_reason(), loss_reason::unreachable);
 }
 
 TEST(Renewal, that_would_shorten_the_lease_is_not_sent) {
     lease one{{.ttl = 30s, .max_hold = 40s}};
-    one.held.extend(sent + 1s, 45s); // the owner's own extend(), which max_hold does not limit
+    one.held.extend(requested + 1s, 45s); // the owner's own extend(), which max_hold does not limit
     one.it.begin();
-    EXPECT_EQ(one.send(sent + 30s), "") << "10 s from now are less than what is there";
-    EXPECT_EQ(one.held.valid_until(), validity(sent + 1s, 45s));
+    EXPECT_EQ(one.send(requested + 30s), "") << "10 s from now are less than what is there";
+    EXPECT_EQ(one.held.valid_until(), validity(requested + 1s, 45s));
 }
 
 TEST(Renewal, refused_leaves_the_lease_as_it_was_and_is_tried_again) {
     lease one;
-    EXPECT_EQ(one.send_and_answer(sent + 10s, reply::error("LOADING Redis is loading")), result::missed);
-    EXPECT_EQ(one.held.valid_until(), validity(sent, 30s));
+    EXPECT_EQ(one.send_and_answer(requested + 10s, reply::error("LOADING Redis is loading")), result::missed);
+    EXPECT_EQ(one.held.valid_until(), validity(requested, 30s));
     EXPECT_FALSE(one.held.extension_pending());
-    EXPECT_EQ(one.it.due(), sent + 10s + 1ms + 1s);
-    EXPECT_EQ(one.tell(validity(sent, 30s)), strings{"lost k 3"});
+    EXPECT_EQ(one.it.due(), requested + 10s + 1ms + 1s);
+    EXPECT_EQ(one.tell(validity(requested, 30s)), strings{"lost k 3"});
 }
 
 TEST(Renewal, nonsense_is_no_answer) {
     for (const auto& answer : {reply::status("OK"), reply::nil(), reply::integer(2), reply::array({})}) {
         lease one;
-        EXPECT_EQ(one.send_and_answer(sent + 10s, answer), result::nonsense);
+        EXPECT_EQ(one.send_and_answer(requested + 10s, answer), result::nonsense);
         EXPECT_TRUE(one.held.extension_pending());
-        EXPECT_EQ(one.held.valid_until(), validity(sent, 30s));
-        EXPECT_EQ(one.it.due(), sent + 10s + 1ms + 1s);
-        EXPECT_EQ(one.it.alarm(), validity(sent, 30s));
+        EXPECT_EQ(one.held.valid_until(), validity(requested, 30s));
+        EXPECT_EQ(one.it.due(), requested + 10s + 1ms + 1s);
+        EXPECT_EQ(one.it.alarm(), validity(requested, 30s));
     }
 }
 
@@ -259,43 +259,43 @@ TEST(Renewal, a_definite_answer_is_the_end) {
                                        std::pair{reply::error("WRONGTYPE Operation against a key"), "lost k 2"}}) {
         lease one;
         const auto stop = one.held.stop_token();
-        EXPECT_EQ(one.send_and_answer(sent + 10s, answer), result::missed);
+        EXPECT_EQ(one.send_and_answer(requested + 10s, answer), result::missed);
         EXPECT_EQ(one.it.alarm(), time_point::min());
         EXPECT_FALSE(stop.stop_requested()) << "that runs code of the user's: not here";
-        EXPECT_EQ(one.tell(sent + 10s + 1ms), strings{note});
+        EXPECT_EQ(one.tell(requested + 10s + 1ms), strings{note});
         EXPECT_TRUE(stop.stop_requested());
-        EXPECT_FALSE(one.held.valid(sent + 10s + 1ms));
+        EXPECT_FALSE(one.held.valid(requested + 10s + 1ms));
         EXPECT_EQ(one.it.due(), never) << "renewal never acquires";
         EXPECT_EQ(one.it.alarm(), never);
-        EXPECT_EQ(one.tell(sent + 20s), strings{}) << "once";
+        EXPECT_EQ(one.tell(requested + 20s), strings{}) << "once";
     }
 }
 
 TEST(Renewal, a_confirmation_after_the_deadline_revives_nothing) {
     lease one;
-    EXPECT_EQ(one.send(sent + 29s), "30000");
-    EXPECT_EQ(one.it.answered(yes(), validity(sent, 30s)), result::missed);
-    EXPECT_FALSE(one.held.valid(validity(sent, 30s)));
-    EXPECT_EQ(one.tell(validity(sent, 30s)), strings{"lost k 1"});
+    EXPECT_EQ(one.send(requested + 29s), "30000");
+    EXPECT_EQ(one.it.answered(yes(), validity(requested, 30s)), result::missed);
+    EXPECT_FALSE(one.held.valid(validity(requested, 30s)));
+    EXPECT_EQ(one.tell(validity(requested, 30s)), strings{"lost k 1"});
     EXPECT_EQ(one.it.due(), never);
     lease in_time;
-    EXPECT_EQ(in_time.send(sent + 29s), "30000");
-    EXPECT_EQ(in_time.it.answered(yes(), validity(sent, 30s) - 1ns), result::renewed);
-    EXPECT_TRUE(in_time.held.valid(validity(sent, 30s)));
+    EXPECT_EQ(in_time.send(requested + 29s), "30000");
+    EXPECT_EQ(in_time.it.answered(yes(), validity(requested, 30s) - 1ns), result::renewed);
+    EXPECT_TRUE(in_time.held.valid(validity(requested, 30s)));
 }
 
 TEST(Renewal, an_unanswered_one_does_not_keep_the_lease) {
     lease one;
-    EXPECT_EQ(one.send(sent + 29s), "30000");
-    EXPECT_EQ(one.it.alarm(), validity(sent, 30s));
-    EXPECT_EQ(one.tell(validity(sent, 30s)), strings{"lost k 3"});
+    EXPECT_EQ(one.send(requested + 29s), "30000");
+    EXPECT_EQ(one.it.alarm(), validity(requested, 30s));
+    EXPECT_EQ(one.tell(validity(requested, 30s)), strings{"lost k 3"});
 }
 
 TEST(Renewal, what_its_owner_noticed_first_is_not_told_again) {
     lease one;
     one.held.lose(loss_reason::taken);
     EXPECT_EQ(one.it.alarm(), time_point::min()) << "to leave";
-    EXPECT_EQ(one.tell(sent + 1s), strings{});
+    EXPECT_EQ(one.tell(requested + 1s), strings{});
     EXPECT_EQ(one.held.loss(), loss_reason::taken);
     EXPECT_EQ(one.it.due(), never);
     EXPECT_EQ(one.it.alarm(), never);
@@ -305,59 +305,59 @@ TEST(Renewal, what_its_owner_noticed_first_is_not_told_again) {
 
 TEST(Renewal, max_hold_ends_renewals_and_not_the_lease_before_its_time) {
     lease one{{.ttl = 30s, .max_hold = 45s}};
-    EXPECT_EQ(one.send_and_answer(sent + 10s, yes()), result::renewed);
-    EXPECT_EQ(one.tell(sent + 11s).size(), 1U);
-    EXPECT_EQ(one.send(sent + 20s), "25005") << "45 s after the grant and no longer";
-    EXPECT_EQ(one.it.answered(yes(), sent + 21s), result::renewed);
-    const auto end = validity(sent + 20s, 25005ms);
+    EXPECT_EQ(one.send_and_answer(requested + 10s, yes()), result::renewed);
+    EXPECT_EQ(one.tell(requested + 11s).size(), 1U);
+    EXPECT_EQ(one.send(requested + 20s), "25005") << "45 s after the grant and no longer";
+    EXPECT_EQ(one.it.answered(yes(), requested + 21s), result::renewed);
+    const auto end = validity(requested + 20s, 25005ms);
     EXPECT_EQ(one.held.valid_until(), end);
-    EXPECT_EQ(one.tell(sent + 21s).size(), 1U);
-    EXPECT_EQ(one.send(sent + 30s), "15005") << "the allowance for drift shrinks with the ttl";
-    EXPECT_EQ(one.it.answered(yes(), sent + 31s), result::renewed);
-    EXPECT_LE(one.held.valid_until(), sent + 5ms + 45s);
-    EXPECT_EQ(one.tell(sent + 31s).size(), 1U);
-    EXPECT_EQ(one.send(sent + 45s + 5ms), "") << "over";
+    EXPECT_EQ(one.tell(requested + 21s).size(), 1U);
+    EXPECT_EQ(one.send(requested + 30s), "15005") << "the allowance for drift shrinks with the ttl";
+    EXPECT_EQ(one.it.answered(yes(), requested + 31s), result::renewed);
+    EXPECT_LE(one.held.valid_until(), requested + 5ms + 45s);
+    EXPECT_EQ(one.tell(requested + 31s).size(), 1U);
+    EXPECT_EQ(one.send(requested + 45s + 5ms), "") << "over";
     EXPECT_EQ(one.it.due(), never);
     EXPECT_EQ(one.tell(one.held.valid_until()), strings{"lost k 1"});
 }
 
 TEST(Renewal, max_hold_counts_from_the_grant_and_not_from_an_extension) {
     lease one{{.ttl = 30s, .max_hold = 30s}};
-    one.held.extend(sent + 10s, 30s);
+    one.held.extend(requested + 10s, 30s);
     one.it.begin();
-    EXPECT_EQ(one.send(sent + 20s), "");
+    EXPECT_EQ(one.send(requested + 20s), "");
     EXPECT_EQ(one.it.due(), never);
 }
 
 TEST(Renewal, the_longest_ttl_without_a_bound_overflows_nothing) {
     lease one{{.ttl = longest_ttl}};
-    EXPECT_EQ(one.it.due(), sent + lease_clock::duration{longest_ttl} / 3);
+    EXPECT_EQ(one.it.due(), requested + lease_clock::duration{longest_ttl} / 3);
     EXPECT_EQ(one.send(one.it.due()), std::to_string(longest_ttl.count()));
     lease bounded{{.ttl = 30s, .max_hold = unlimited - 1ms}};
-    EXPECT_EQ(bounded.send(sent + 10s), "30000");
+    EXPECT_EQ(bounded.send(requested + 10s), "30000");
 }
 
 TEST(Renewal, that_reaches_the_end_of_max_hold_is_the_last_one) {
     lease one{{.ttl = 30s, .max_hold = 45s, .danger_zone = 10s}};
-    EXPECT_EQ(one.send_and_answer(sent + 10s, yes()), result::renewed);
+    EXPECT_EQ(one.send_and_answer(requested + 10s, yes()), result::renewed);
     EXPECT_NE(one.it.due(), lease_clock::time_point::max());
-    EXPECT_EQ(one.send_and_answer(sent + 20s, yes()), result::renewed);
+    EXPECT_EQ(one.send_and_answer(requested + 20s, yes()), result::renewed);
     EXPECT_EQ(one.it.due(), lease_clock::time_point::max())
         << "another one would win the drift allowance, and warn again";
 }
 
 TEST(Renewal, that_leaves_a_millisecond_of_max_hold_is_not_the_last_one) {
-    lease one{{.ttl = 30s, .max_hold = 40s}}; // from the grant, 5 ms after `sent`
-    one.send_and_answer(sent + 10s + 4ms, yes());
+    lease one{{.ttl = 30s, .max_hold = 40s}}; // from the grant, 5 ms after `requested`
+    one.send_and_answer(requested + 10s + 4ms, yes());
     EXPECT_NE(one.it.due(), never);
 }
 
 TEST(Renewal, cannot_be_hurried_after_the_last_one) {
     lease one{{.ttl = 30s, .max_hold = 35s}};
-    one.it.hurry(sent + 8s);
-    EXPECT_EQ(one.it.due(), sent + 8s);
-    one.send_and_answer(sent + 8s, yes());
-    one.it.hurry(sent + 9s);
+    one.it.hurry(requested + 8s);
+    EXPECT_EQ(one.it.due(), requested + 8s);
+    one.send_and_answer(requested + 8s, yes());
+    one.it.hurry(requested + 9s);
     EXPECT_EQ(one.it.due(), never);
 }
 
@@ -365,9 +365,9 @@ TEST(Renewal, cannot_be_hurried_after_the_last_one) {
 
 TEST(Renewal, warns_once_when_the_danger_zone_begins) {
     lease one{{.ttl = 30s, .danger_zone = 5s}};
-    const auto end = validity(sent, 30s);
+    const auto end = validity(requested, 30s);
     EXPECT_EQ(one.it.alarm(), end - 5s);
-    one.send_in_vain(sent + 20s, errc::unreachable);
+    one.send_in_vain(requested + 20s, errc::unreachable);
     EXPECT_EQ(one.tell(end - 5s - 1ns), strings{});
     EXPECT_EQ(one.tell(end - 5s), strings{"endangered k 5000"});
     EXPECT_EQ(one.it.alarm(), end);
@@ -377,40 +377,40 @@ TEST(Renewal, warns_once_when_the_danger_zone_begins) {
 
 TEST(Renewal, warns_again_after_each_renewal) {
     lease one{{.ttl = 30s, .danger_zone = 5s}};
-    EXPECT_EQ(one.tell(validity(sent, 30s) - 5s).size(), 1U);
-    EXPECT_EQ(one.send_and_answer(sent + 26s, yes()), result::renewed);
-    EXPECT_EQ(one.tell(sent + 26s + 1ms), strings{"renewed k 29697"});
-    EXPECT_EQ(one.it.alarm(), validity(sent + 26s, 30s) - 5s);
-    EXPECT_EQ(one.tell(validity(sent + 26s, 30s) - 1s), strings{"endangered k 1000"});
+    EXPECT_EQ(one.tell(validity(requested, 30s) - 5s).size(), 1U);
+    EXPECT_EQ(one.send_and_answer(requested + 26s, yes()), result::renewed);
+    EXPECT_EQ(one.tell(requested + 26s + 1ms), strings{"renewed k 29697"});
+    EXPECT_EQ(one.it.alarm(), validity(requested + 26s, 30s) - 5s);
+    EXPECT_EQ(one.tell(validity(requested + 26s, 30s) - 1s), strings{"endangered k 1000"});
 }
 
 TEST(Renewal, warns_in_each_hold) {
     lease one{{.ttl = 30s, .danger_zone = 5s}};
-    EXPECT_EQ(one.tell(validity(sent, 30s) - 5s), strings{"endangered k 5000"});
+    EXPECT_EQ(one.tell(validity(requested, 30s) - 5s), strings{"endangered k 5000"});
     one.held.end();
-    one.held.grant(sent + 1min, sent + 1min, 30s);
+    one.held.grant(requested + 1min, requested + 1min, 30s);
     one.it.begin();
-    EXPECT_EQ(one.tell(validity(sent + 1min, 30s) - 5s), strings{"endangered k 5000"});
+    EXPECT_EQ(one.tell(validity(requested + 1min, 30s) - 5s), strings{"endangered k 5000"});
 }
 
 TEST(Renewal, does_not_warn_where_nobody_asked) {
     lease one;
-    EXPECT_EQ(one.tell(validity(sent, 30s) - 1ns), strings{});
+    EXPECT_EQ(one.tell(validity(requested, 30s) - 1ns), strings{});
 }
 
 TEST(Renewal, a_danger_zone_longer_than_the_lease_warns_at_once_and_once) {
     lease one{{.ttl = 30s, .danger_zone = 1h}};
-    EXPECT_LE(one.it.alarm(), sent);
-    EXPECT_EQ(one.tell(sent + 1s).size(), 1U);
-    EXPECT_EQ(one.it.alarm(), validity(sent, 30s));
-    one.send_and_answer(sent + 10s, yes());
-    EXPECT_EQ(one.tell(sent + 11s), (strings{"renewed k 28698", "endangered k 28698"}));
-    EXPECT_EQ(one.it.alarm(), validity(sent + 10s, 30s));
+    EXPECT_LE(one.it.alarm(), requested);
+    EXPECT_EQ(one.tell(requested + 1s).size(), 1U);
+    EXPECT_EQ(one.it.alarm(), validity(requested, 30s));
+    one.send_and_answer(requested + 10s, yes());
+    EXPECT_EQ(one.tell(requested + 11s), (strings{"renewed k 28698", "endangered k 28698"}));
+    EXPECT_EQ(one.it.alarm(), validity(requested + 10s, 30s));
 }
 
 TEST(Renewal, a_lease_that_is_over_is_lost_and_not_in_danger) {
     lease one{{.ttl = 30s, .danger_zone = 5s}};
-    EXPECT_EQ(one.tell(sent + 1h), strings{"lost k 1"});
+    EXPECT_EQ(one.tell(requested + 1h), strings{"lost k 1"});
 }
 
 } // namespace

@@ -24,7 +24,7 @@
 namespace distlock::test {
 namespace {
 
-const std::string login = "visitor:p%40ss:w,rd@";
+const std::string visitors_login = "visitor:p%40ss:w,rd@";
 
 /// Makes "visitor" the only user who may lock.
 void admit_visitor(const redis_server& to) {
@@ -54,12 +54,12 @@ void expect_lock(const std::string& url, const redis_server& at, const std::stri
 TEST(MutexUrls, one_server_and_the_master_that_sentinels_name) {
     const redis_server master;
     admit_visitor(master);
-    expect_lock("redis://" + login + host(master.port()) + "/3", master, "3");
-    expect_lock("unix://" + login + master.socket_path().string() + "?db=3", master, "3");
+    expect_lock("redis://" + visitors_login + host(master.port()) + "/3", master, "3");
+    expect_lock("unix://" + visitors_login + master.socket_path().string() + "?db=3", master, "3");
 
     const sentinel watcher{master.port(), 9};
     watcher.connect_admin().command({"ACL", "SETUSER", "default", "resetpass", ">a&b"});
-    const auto named = "redis+sentinel://" + login + hosts(watcher.port()) + "/mymaster";
+    const auto named = "redis+sentinel://" + visitors_login + hosts(watcher.port()) + "/mymaster";
     expect_lock(named + "?sentinel_password=a%26b", master);
     expect_lock(named + "/3?sentinel_user=default&sentinel_password=a%26b", master, "3");
 }
@@ -72,8 +72,8 @@ TEST(MutexUrls, tls_and_clusters) {
     const redis_server node{options};
     node.connect_admin().command({"CLUSTER", "ADDSLOTSRANGE", "0", "16383"});
     admit_visitor(node);
-    expect_lock("rediss://" + login + host(node.port()) + "?ca_file=" + trusted.ca_file(), node);
-    const auto cluster = "rediss+cluster://" + login + hosts(node.port());
+    expect_lock("rediss://" + visitors_login + host(node.port()) + "?ca_file=" + trusted.ca_file(), node);
+    const auto cluster = "rediss+cluster://" + visitors_login + hosts(node.port());
     expect_lock(cluster + "?server_name=localhost&ca_file=" + trusted.ca_file(), node);
     expect_lock(cluster + "/?ca_directory=" + trusted.ca_directory(), node);
 }

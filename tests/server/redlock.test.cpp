@@ -42,7 +42,7 @@ using namespace std::chrono_literals;
 using masters_of = quorum<hiredis_connection>;
 
 /// For tests without silent masters: the late replies of a busy machine still count.
-constexpr quorum_options patient{.patience = 5s};
+constexpr quorum_options patient_quorum{.patience = 5s};
 
 /// Several servers that know nothing of each other.
 class fleet {
@@ -106,7 +106,7 @@ INSTANTIATE_TEST_SUITE_P(Masters, Redlock, ::testing::Values(1U, 2U, 3U, 4U, 5U,
 
 TEST(RedlockThreads, share_one_quorum) {
     fleet servers{3};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     int counter = 0; // guarded only by the lock
     std::vector<std::jthread> all;
     for (int i = 0; i < 8; ++i) {
@@ -127,7 +127,7 @@ TEST(RedlockThreads, share_one_quorum) {
 
 TEST_P(Redlock, case_79_is_held_by_a_majority_and_given_back_to_all) {
     fleet servers{GetParam()};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     EXPECT_EQ(masters.needed(), servers.majority());
     for (const bool fenced : {false, true}) {
         redlock lock{masters, "r", {.ttl = 20s, .fenced = fenced}};
@@ -141,7 +141,7 @@ TEST_P(Redlock, case_79_is_held_by_a_majority_and_given_back_to_all) {
             EXPECT_EQ(fenced, number > last);
             last = number;
 
-            masters_of theirs{servers.urls(), patient};
+            masters_of theirs{servers.urls(), patient_quorum};
             redlock other{theirs, "r", {.ttl = 20s, .fenced = fenced}};
             EXPECT_FALSE(other.try_lock());
             EXPECT_TRUE(finds_busy(other, 30ms));
@@ -158,7 +158,7 @@ TEST_P(Redlock, excludes_whoever_sets_the_key_on_a_majority) {
     for (std::size_t i = 0; i < servers.majority(); ++i) {
         servers.at(i).set("r", "theirs", 20s);
     }
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 20s}};
     EXPECT_FALSE(lock.try_lock());
     for (std::size_t i = 0; i < servers.size(); ++i) {
@@ -180,7 +180,7 @@ TEST_P(Redlock, counts_exactly_among_contenders) {
         std::vector<std::jthread> threads;
         for (int i = 0; i < contenders; ++i) {
             threads.emplace_back([&] {
-                masters_of masters{servers.urls(), patient};
+                masters_of masters{servers.urls(), patient_quorum};
                 redlock lock{masters, "r", {.ttl = 30s, .give_up_after = 60s}};
                 for (int n = 0; n < cycles; ++n) {
                     const std::lock_guard guard{lock};
@@ -328,7 +328,7 @@ TEST(RedlockGrant, case_54_of_a_minority_is_rolled_back_where_the_answer_is_miss
 TEST(RedlockGrant, of_a_minority_is_given_back_by_a_waiter_who_stays_next) {
     fleet servers{3};
     servers.at(0).set("r", "theirs", 60s);
-    masters_of masters{servers.urls_of(0b101), patient};
+    masters_of masters{servers.urls_of(0b101), patient_quorum};
     redlock lock{masters, "r"};
     std::jthread waiter{[&] { lock.lock(); }};
     EXPECT_TRUE(eventually([&] { return servers.at(2).exists("r:distlock.next{r}"); }));
@@ -344,7 +344,7 @@ TEST(RedlockGrant, is_for_who_has_tried_for_longest_even_if_he_gave_up_in_betwee
     for (std::size_t i = 0; i < 3; ++i) {
         servers.at(i).set("r", "theirs", 60s);
     }
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "r"};
     EXPECT_FALSE(lock.try_lock_for(wait));
     const auto again = lease_clock::now();
@@ -360,7 +360,7 @@ TEST(RedlockGrant, is_for_who_has_tried_for_longest_even_if_he_gave_up_in_betwee
 // It is no split vote that has to be decided.
 TEST(RedlockGrant, of_a_minority_is_not_asked_for_again_while_somebody_has_a_quorum) {
     fleet servers{3};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock held{masters, "k"};
     held.lock();
     servers.at(2).del("k");
@@ -373,7 +373,7 @@ TEST(RedlockGrant, of_a_minority_is_not_asked_for_again_while_somebody_has_a_quo
 
 TEST(RedlockExtend, case_58_has_a_master_join_in_that_restarted_empty) {
     fleet servers{3};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 20s, .fenced = true}};
     lock.lock();
     const std::string token{lock.token()};
@@ -390,7 +390,7 @@ TEST(RedlockExtend, case_58_has_a_master_join_in_that_restarted_empty) {
 
 TEST(RedlockExtend, has_nobody_join_in_once_the_quorum_is_gone) {
     fleet servers{3};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 20s}};
     lock.lock();
     const std::string token{lock.token()};
@@ -439,7 +439,7 @@ protected:
 
 TEST_F(RedlockAtADistance, a_late_master_joins_with_the_next_extension) {
     far.on(at_command::every(), fault::delay_reply(30ms));
-    masters_of masters{urls(), patient};
+    masters_of masters{urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 1min}};
     lock.lock();
     const std::string token{lock.token()};
@@ -452,7 +452,7 @@ TEST_F(RedlockAtADistance, a_late_master_joins_with_the_next_extension) {
 }
 
 TEST_F(RedlockAtADistance, nothing_stays_at_a_late_master_however_long_the_lock_was_held) {
-    masters_of masters{urls(), patient};
+    masters_of masters{urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 1min}};
     lock.lock();
     ASSERT_TRUE(eventually([&] { return lock.extend() && servers.holding("r", std::string{lock.token()}) == 3; }));
@@ -465,7 +465,7 @@ TEST_F(RedlockAtADistance, nothing_stays_at_a_late_master_however_long_the_lock_
 }
 
 TEST_F(RedlockAtADistance, a_master_that_could_not_be_told_of_a_release_is_told_with_the_next_command) {
-    masters_of masters{urls(), patient};
+    masters_of masters{urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 1min}};
     redlock other{masters, "other"};
     lock.lock();
@@ -496,7 +496,7 @@ TEST_F(RedlockAtADistance, who_is_asked_to_join_and_hears_of_it_after_the_releas
     std::error_code ec;
     ASSERT_TRUE(
         eventually([&] { return giver.extend(ec) && std::ranges::any_of(far.traffic().commands, asks_to_join); }));
-    masters_of second{servers.urls(), patient};
+    masters_of second{servers.urls(), patient_quorum};
     redlock taker{second, "r", {.ttl = 1min}};
     ASSERT_TRUE(taker.adopt(giver.detach()));
     EXPECT_EQ(taker.release(), release_outcome::released);
@@ -545,7 +545,7 @@ TEST_F(RedlockAtADistance, who_finds_it_split_keeps_its_votes_no_longer_than_an_
 TEST_F(RedlockAtADistance, a_waiters_votes_last_for_a_moment_only) {
     servers.at(0).set("r", "theirs", 60s);
     far.on(at_command::every(), fault::delay_reply(50ms)); // long enough to see its vote there
-    masters_of masters{{servers.urls()[0], servers.urls()[1] + ".nowhere", far.url_unix()}, patient};
+    masters_of masters{{servers.urls()[0], servers.urls()[1] + ".nowhere", far.url_unix()}, patient_quorum};
     redlock lock{masters, "r", {.ttl = 60s}};
     std::stop_source enough;
     std::jthread waiter{[&] {
@@ -569,7 +569,7 @@ TEST_F(RedlockAtADistance, a_waiters_votes_last_for_a_moment_only) {
 TEST_F(RedlockAtADistance, so_do_the_votes_of_who_tries_again_and_again) {
     servers.at(0).set("r", "theirs", 60s);
     far.on(at_command::every(), fault::delay_reply(20ms));
-    masters_of masters{{servers.urls()[0], servers.urls()[1] + ".nowhere", far.url_unix()}, patient};
+    masters_of masters{{servers.urls()[0], servers.urls()[1] + ".nowhere", far.url_unix()}, patient_quorum};
     redlock lock{masters, "r", {.ttl = 60s}};
     EXPECT_FALSE(lock.try_lock());
     std::jthread trier{[&](const std::stop_token& enough) {
@@ -593,7 +593,7 @@ TEST_F(RedlockAtADistance, what_somebody_deleted_is_free_for_who_found_it_split)
     servers.at(0).command({"SET", "r", "somebody else"});
     auto reachable = urls();
     reachable[1] += ".nowhere";
-    masters_of masters{reachable, patient};
+    masters_of masters{reachable, patient_quorum};
     redlock lock{masters, "r", {.ttl = 1min}};
     std::error_code ec;
     EXPECT_FALSE(lock.try_lock(ec));
@@ -602,10 +602,10 @@ TEST_F(RedlockAtADistance, what_somebody_deleted_is_free_for_who_found_it_split)
 }
 
 TEST_F(RedlockAtADistance, an_adopted_lock_is_not_called_expired_by_who_cannot_ask) {
-    masters_of first{servers.urls(), patient};
+    masters_of first{servers.urls(), patient_quorum};
     fault_proxy near{servers[0]};
     fault_proxy nearer{servers[1]};
-    masters_of second{{near.url_unix(), nearer.url_unix(), far.url_unix()}, patient};
+    masters_of second{{near.url_unix(), nearer.url_unix(), far.url_unix()}, patient_quorum};
     redlock giver{first, "r", {.ttl = 1min}};
     redlock taker{second, "r", {.ttl = 1min}};
     giver.lock();
@@ -626,7 +626,7 @@ TEST_F(RedlockAtADistance, an_adopted_lock_is_not_called_expired_by_who_cannot_a
 
 TEST(Quorum, says_who_holds_a_lock_by_what_most_masters_say) {
     fleet servers{3};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     for (std::size_t odd = 0; odd < servers.size(); ++odd) {
         for (std::size_t i = 0; i < servers.size(); ++i) {
             servers.at(i).command({"DEL", "held", "free"});
@@ -641,7 +641,7 @@ TEST(Quorum, says_who_holds_a_lock_by_what_most_masters_say) {
 
 TEST(RedlockRefused, a_key_of_another_type_is_no_lock_that_is_busy) {
     fleet servers{3};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "r"};
     std::error_code ec;
     for (const std::size_t last : {2U, 0U}) { // first on two of the masters, then on all
@@ -660,7 +660,7 @@ TEST(RedlockRefused, a_key_of_another_type_is_no_lock_that_is_busy) {
 TEST(RedlockRefused, a_key_of_another_type_on_one_master_holds_no_token_that_has_to_be_released) {
     fleet servers{3};
     servers.at(2).command({"LPUSH", "r", "x"});
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "r"};
     constexpr std::size_t rounds = 20;
     for (std::size_t i = 0; i < rounds; ++i) {
@@ -672,7 +672,7 @@ TEST(RedlockRefused, a_key_of_another_type_on_one_master_holds_no_token_that_has
 
 TEST(Quorum, takes_commands_of_any_length) {
     fleet servers{3};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     std::vector<std::string_view> words{"DEL"};
     words.resize(100, "k");
     std::error_code ec;
@@ -682,8 +682,8 @@ TEST(Quorum, takes_commands_of_any_length) {
 
 TEST(RedlockHandOver, takes_a_quorum) {
     fleet servers{3};
-    masters_of masters{servers.urls(), patient};
-    masters_of theirs{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
+    masters_of theirs{servers.urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 20s, .fenced = true}};
     redlock other{theirs, "r", {.ttl = 20s, .fenced = true}};
     lock.lock();
@@ -715,7 +715,7 @@ TEST(RedlockWatchdog, renews_by_quorum_and_tells_of_its_loss) {
 
 TEST(RedlockUnder, a_process_lock_serves_all_threads) {
     fleet servers{3};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 30s}};
     process_lock shared{lock};
     int counter = 0;
@@ -775,7 +775,7 @@ TEST_P(RedlockNumbers, grow_over_every_two_majorities) {
     EXPECT_TRUE(numbers_grow(GetParam(), [&](unsigned reachable) {
         auto& masters = by_subset[reachable];
         if (!masters) {
-            masters = std::make_unique<masters_of>(servers.urls_of(reachable), patient);
+            masters = std::make_unique<masters_of>(servers.urls_of(reachable), patient_quorum);
         }
         redlock lock{*masters, "r", {.ttl = 20s, .fenced = true}};
         lock.lock();
@@ -801,7 +801,7 @@ TEST_P(RedlockNumbers, of_single_masters_would_repeat) {
 
 TEST_P(RedlockNumbers, are_written_back_only_by_the_owner) {
     fleet servers{GetParam()};
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 20s, .fenced = true}};
     lock.lock();
     const auto number = std::to_string(lock.fence());
@@ -821,8 +821,8 @@ TEST_P(RedlockNumbers, are_written_back_only_by_the_owner) {
 /// Both locks ask the second of three masters, which loses its data in between.
 TEST(RedlockLoss, a_master_that_restarts_empty_at_once_lets_two_own) {
     fleet servers{3};
-    masters_of first{servers.urls_of(0b011), patient};
-    masters_of second{servers.urls_of(0b110), patient};
+    masters_of first{servers.urls_of(0b011), patient_quorum};
+    masters_of second{servers.urls_of(0b110), patient_quorum};
     redlock lock{first, "r", {.ttl = 20s}};
     redlock other{second, "r", {.ttl = 20s}};
     lock.lock();
@@ -834,8 +834,8 @@ TEST(RedlockLoss, a_master_that_restarts_empty_at_once_lets_two_own) {
 
 TEST(RedlockLoss, one_that_stays_away_for_longer_than_the_ttl_does_not) {
     fleet servers{3};
-    masters_of first{servers.urls_of(0b011), patient};
-    masters_of second{servers.urls_of(0b110), patient};
+    masters_of first{servers.urls_of(0b011), patient_quorum};
+    masters_of second{servers.urls_of(0b110), patient_quorum};
     redlock lock{first, "r", {.ttl = 700ms}};
     redlock other{second, "r", {.ttl = 20s}};
     lock.lock();
@@ -900,7 +900,7 @@ TEST(RedlockRights, leaves_no_key_if_it_may_not_read_the_time_for_its_fencing_nu
     for (std::size_t i = 0; i < servers.size(); ++i) {
         servers.at(i).command({"ACL", "SETUSER", "default", "-time"});
     }
-    masters_of masters{servers.urls(), patient};
+    masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "k", {.fenced = true}};
     std::error_code ec;
     EXPECT_FALSE(lock.try_lock(ec));
