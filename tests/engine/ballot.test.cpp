@@ -207,6 +207,30 @@ TEST_F(Ballot, tells_what_a_failed_acquire_has_left_behind) {
     }
 }
 
+TEST_F(Ballot, is_blocked_once_the_same_key_has_been_in_its_way_for_twice_its_patience) {
+    const auto is_blocked_after = [&](lease_clock::duration pause, const reply& first, int holder) {
+        manual_clock::advance(pause);
+        a.answers(first);
+        b.answers(reply::integer(-holder));
+        time_for(acquire);
+        return ballot->obstacle() == -holder;
+    };
+    c.is_down = true;
+    EXPECT_FALSE(is_blocked_after(0s, ok, 7));
+    two_answer(busy);
+    time_for(acquire); // another waiter is next, so no master names the key
+    EXPECT_FALSE(is_blocked_after(199ms, ok, 7));
+    EXPECT_TRUE(is_blocked_after(1ms, ok, 7));
+    two_answer(no_key);
+    time_for(release);
+    EXPECT_TRUE(is_blocked_after(0s, busy, 7)) << "it stays blocked while others are next";
+    c.is_down = false;
+    EXPECT_FALSE(is_blocked_after(0s, busy, 7)) << "the third master is back, and only slower than the others";
+    c.answers(busy);
+    c.is_down = true;
+    EXPECT_FALSE(is_blocked_after(0s, ok, 8));
+}
+
 TEST_F(Ballot, restores_a_lost_key_for_twice_its_patience_and_then_extends_it) {
     two_answer(done);
     c.answers(no_key, 10ms).answers(restored, 10ms).answers(done, 10ms);

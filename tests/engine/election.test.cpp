@@ -10,6 +10,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstdint>
 #include <deque>
 #include <span>
 #include <string>
@@ -31,8 +32,9 @@ public:
         bool is_split = false;
         std::error_code error{};
         milliseconds takes{0};
+        std::int64_t obstacle = 0;
 
-        round after(milliseconds time) const { return {answer, left_parts, is_split, error, time}; }
+        round after(milliseconds time) const { return {answer, left_parts, is_split, error, time, obstacle}; }
     };
 
     reply ask(protocol::command& command, lease_clock::time_point deadline, std::error_code& ec) {
@@ -47,6 +49,7 @@ public:
         }
         last_ = plan.front();
         plan.pop_front();
+        obstacle_ = protocol::redlock::grants(command) ? last_.obstacle : obstacle_;
         manual_clock::advance(last_.takes);
         ec = last_.error;
         return last_.answer;
@@ -59,6 +62,7 @@ public:
     void hand_over(protocol::command& release) { note(release, "hand over: "); }
     bool left_parts() const noexcept { return last_.left_parts; }
     bool is_split() const noexcept { return last_.is_split; }
+    std::int64_t obstacle() const noexcept { return obstacle_; }
     std::string_view last_error() const noexcept { return "the table"; }
 
     std::deque<round> plan; ///< releases beyond it succeed
@@ -71,7 +75,8 @@ private:
     void note(const protocol::command& command, std::string text) {
         const std::vector<std::string> argv{command.argv().begin(), command.argv().end()};
         if (command.is(protocol::redlock::acquire_in_turn_script)) {
-            text += "acquire for " + argv[7] + ", rank " + argv[9] + " for " + argv[10];
+            text += "acquire for " + argv[7] + ", rank " + argv[9] + " for " + argv[10] +
+                    (argv.size() > 12 ? " behind " + argv[12] : "");
             names.push_back(argv[8]);
             ranks.push_back(std::stoi(argv[9]));
         } else if (command.is(protocol::redlock::give_back_script)) {
@@ -86,6 +91,7 @@ private:
     }
 
     round last_{};
+    std::int64_t obstacle_ = 0;
 };
 
 namespace {
@@ -269,15 +275,11 @@ TEST_F(Election, keeps_no_place_while_it_reaches_no_quorum) {
     EXPECT_EQ(masters.ranks, (std::vector{-1, 48, -1, 96}));
 }
 
-TEST_F(Election, begins_its_wait_anew_if_the_votes_stay_split) {
-    masters.plan = {busy};
-    for (int i = 0; i < 24; ++i) {
-        masters.plan.insert(masters.plan.end(), {split, done});
-    }
-    masters.plan.insert(masters.plan.end(), {granted, done});
+TEST_F(Election, names_its_obstacle_and_takes_no_other_place_when_it_gives_votes_back) {
+    masters.plan = {busy, {.left_parts = true, .is_split = true, .obstacle = -7}, done, granted, done};
     lock.lock();
-    EXPECT_EQ(std::ranges::max(masters.ranks), 592);
-    EXPECT_EQ(std::ranges::count(masters.log, "give back, rank -1 for 250"), 2);
+    EXPECT_EQ(masters.log, (lines{first_question, "acquire for 250, rank 48 for 250", "release",
+                                  "acquire for 250, rank 96 for 250 behind -7", confirmation}));
 }
 
 TEST_F(Election, does_not_count_a_pause_as_time_without_an_answer) {

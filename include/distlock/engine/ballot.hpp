@@ -135,6 +135,9 @@ public:
     bool left_parts() const noexcept { return left_parts_; }
     /// True if some master does hold it for us, and as far as we know no other owner has a quorum.
     bool is_split() const noexcept { return is_split_; }
+    /// If we cannot win because some masters do not answer, and another one has had the same key for twice the patience, returns the hash of that
+    /// key; otherwise 0. A rival would have given its vote back by now. Clients that reach more masters than we do may still be able to win.
+    std::int64_t obstacle() const noexcept { return is_blocked_ ? obstacle_ : 0; }
 
     /// The masters' connections can send a release again if necessary.
     static constexpr bool can_hand_over = voter<Conn, Clock>::entrusts;
@@ -238,6 +241,9 @@ private:
         const bool fails_to_take_it = yes < votes_.needed() && protocol::redlock::grants(*command_);
         left_parts_ = fails_to_take_it && yes + in_vain > 0;
         is_split_ = fails_to_take_it && yes > 0 && !votes_.is_held();
+        if (protocol::redlock::grants(*command_)) {
+            note_obstacle();
+        }
         table_ = yes >= votes_.needed() ? std::string{}
                                         : votes_.table(std::min(patience_, std::chrono::floor<milliseconds>(took)),
                                                        [this](std::size_t i) { return masters_[i].name(); });
@@ -248,6 +254,15 @@ private:
             stage_ = stage::restoring;
             protocol::redlock::allow_rejoining(*command_, 2 * patience_);
         }
+    }
+
+    void note_obstacle() noexcept {
+        const auto found = votes_.obstacle(obstacle_, open(looked_at_));
+        if (found != 0 && found != obstacle_) {
+            obstacle_ = found;
+            obstacle_since_ = looked_at_;
+        }
+        is_blocked_ = found != 0 && found == obstacle_ && looked_at_ - obstacle_since_ >= 2 * patience_;
     }
 
     const milliseconds patience_;
@@ -269,6 +284,9 @@ private:
     lease_clock::duration latest_round_ = std::chrono::milliseconds{150}; // how long a quorum needed to answer
     bool left_parts_ = false;
     bool is_split_ = false;
+    bool is_blocked_ = false;
+    std::int64_t obstacle_ = 0; // see votes
+    time_point obstacle_since_{};
     std::string table_;
 };
 

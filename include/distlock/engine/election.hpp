@@ -75,14 +75,6 @@ private:
     outcome vote(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) {
         const auto met = base::attempt(pace, stop, ec);
         is_cut_off_ = ec && ec != errc::lease_too_short;
-        // Rivals give their votes back within a moment. If the votes stay split, a master has an old key, and others may reach more masters than we do.
-        const auto now = Clock::now();
-        split_since_ =
-            met == outcome::busy && this->server_.is_split() ? std::min(split_since_, now) : time_point::max();
-        if (split_since_ < now - 2 * moment_) {
-            is_cut_off_ = true;
-            wants_it_since_ = split_since_ = now;
-        }
         return met;
     }
 
@@ -112,7 +104,7 @@ private:
         // The masters must not keep the lock for a waiter who makes a long pause.
         const auto rank = pace.stands_back() || is_cut_off_ ? -1 : std::max<std::int64_t>(rank_, 0);
         has_place_ = true;
-        const typename Protocol::staying_next for_us{this->protocol_, {name_, rank, moment_}};
+        const typename Protocol::staying_next for_us{this->protocol_, {name_, rank, moment_, this->server_.obstacle()}};
         return !this->releaser_.owing() || this->lease_.pay_debts(pace.exchange(Clock::now()));
     }
 
@@ -130,7 +122,6 @@ private:
         // A call right after one that gave up continues that wait, so that a loop of short waits rises in rank too.
         if (is_first && now - asked_at_ > moment_) {
             wants_it_since_ = pace.begun();
-            split_since_ = time_point::max();
         }
         asked_at_ = now;
         // Long enough for the next question, or the confirmation. The others lose this time if we die, or if our retry policy makes a long pause.
@@ -152,7 +143,8 @@ private:
             rank_ = waited - waited % step;
         }
         const auto ttl = has_rivals() ? std::min(this->options_.ttl, moment_) : this->options_.ttl;
-        this->protocol_.acquire_in_turn(out, this->key_, this->token_, ttl, {name_, rank_, moment_});
+        this->protocol_.acquire_in_turn(out, this->key_, this->token_, ttl,
+                                        {name_, rank_, moment_, this->server_.obstacle()});
     }
 
     outcome confirm(const grant& got, lease_clock::time_point deadline, std::error_code& ec) override {
@@ -191,11 +183,10 @@ private:
 
     bool is_waiting_ = false;
     bool was_busy_ = false;    // the last attempt found the lock busy
-    bool is_cut_off_ = false;  // no quorum answered it; the other masters must not keep the lock for us then
+    bool is_cut_off_ = false;  // no quorum has answered, so the other masters must not keep the lock for us
     bool is_deciding_ = false; // see attempt()
     time_point asked_at_{};    // when we last asked; reset when we get the lock
     time_point wants_it_since_{};
-    time_point split_since_ = time_point::max();
     std::string name_;       // under which we wait; a new one after each grant
     bool has_place_ = false; // the masters may keep the lock for us
     // While the caller waits:

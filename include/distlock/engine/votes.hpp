@@ -75,6 +75,21 @@ public:
         });
     }
 
+    /// After an acquire that has failed: if we cannot win because some masters do not answer and another one has a key, returns the number by which
+    /// that master names it; otherwise 0. Of several such keys, `known` is preferred. `open` masters may still answer.
+    std::int64_t obstacle(std::int64_t known, std::size_t open) const noexcept {
+        const auto answers = count(vote::state::yes) + count(vote::state::no) + open;
+        std::size_t taken = 0;
+        std::int64_t found = 0;
+        for (const auto& each : all) {
+            if (each.is == vote::state::no && each.answer.is_integer()) {
+                ++taken;
+                found = found == 0 || each.answer.is_integer(known) ? each.answer.as_integer() : found;
+            }
+        }
+        return answers < size() && answers - taken < needed() && !is_held() ? found : 0;
+    }
+
     /// Returns the common reply to `asked`, or the largest one if the replies are numbers. Sets `ec` if the masters have come to no
     /// result. Moves the reply out of the votes.
     reply merge(const protocol::command& asked, std::error_code& ec, const std::string& table) {

@@ -31,10 +31,11 @@ public:
     }
 
     // KEYS[1] the lock, KEYS[2] the fencing counter or the lock again, KEYS[3] who is next, ARGV[1] our token, ARGV[2] the ttl in ms,
-    // ARGV[3] the name under which we wait, ARGV[4] our rank, or -1 if we do not wait, ARGV[5] how long to keep our place in ms, ARGV[6] 1 if fenced.
+    // ARGV[3] the name under which we wait, ARGV[4] our rank, or -1 if we do not wait, ARGV[5] how long to keep our place in ms, ARGV[6] 1 if fenced,
+    // ARGV[7] our obstacle, if we have one.
     // Returns the same as SET or, if fenced, the highest number that this master knows, not below its time in us. If another owner has the key,
     // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters. But a waiter who is
-    // not next always gets nil, so that it can ask less often.
+    // not next gets nil, so that it can ask less often, unless it or the next one has an obstacle ('!' in KEYS[3]).
     // No client can be woken here, so waiters poll. But the lock is kept for the waiter with the highest rank, as long as it asks often enough.
     // Among equals the first name in the alphabet counts. All masters have to agree on who is next: otherwise each could vote for the client
     // nearest to it, again and again. So the rank comes from the client, and not from the time at which its question arrives.
@@ -44,30 +45,37 @@ if not last or not (last < 9007199254740991) then
   return redis.error_reply('ERR the fencing counter holds no usable number')
 end
 local time = ARGV[6] == '1' and redis.call('time')
+local function holder()
+  local held = redis.pcall('get', KEYS[1])
+  return type(held) == 'string' and -tonumber(redis.sha1hex(held):sub(1, 12), 16)
+end
 local mine = tonumber(ARGV[4])
-local rank, first = (redis.call('get', KEYS[3]) or ''):match('(%d+) (.+)')
+if ARGV[7] and holder() ~= tonumber(ARGV[7]) then mine = -1 end
+local mark, rank, first = (redis.call('get', KEYS[3]) or ''):match('(!?)(%d+) (.+)')
 rank = tonumber(rank or -1)
 local is_kept = first and first ~= ARGV[3] and (mine < rank or mine == rank and first < ARGV[3])
-if is_kept and mine >= 0 then return false end
+if is_kept and mine >= 0 then return (ARGV[7] or mark == '!') and holder() or false end
 if is_kept or not redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
   if mine >= 0 then
-    redis.call('set', KEYS[3], ARGV[4] .. ' ' .. ARGV[3], 'PX', ARGV[5])
+    redis.call('set', KEYS[3], (ARGV[7] and '!' or '') .. ARGV[4] .. ' ' .. ARGV[3], 'PX', ARGV[5])
   elseif first == ARGV[3] then
     redis.call('del', KEYS[3])
   end
-  local held = redis.pcall('get', KEYS[1])
-  return type(held) == 'string' and -tonumber(redis.sha1hex(held):sub(1, 12), 16)
+  return holder()
 end
 if first then redis.call('del', KEYS[3]) end
 if ARGV[6] ~= '1' then return redis.status_reply('OK') end
 return math.max(time[1] * 1000000 + time[2], last))",
-                                                   "abf2011adfadb27caabeabffb475aed86d5dc288"};
+                                                   "9324152217b4e74d1a0cd30ea82a55e1d06a8bd0"};
 
     /// A waiting client, as the masters see it.
     struct waiter {
         std::string_view name;  ///< not copied: the text must outlive the commands and the staying_next that use it
         std::int64_t rank = -1; ///< the same at all masters; -1: does not wait
         milliseconds moment{1}; ///< how long its place is kept between two questions
+        /// If not 0, the hash of a key that keeps this waiter from a quorum. Only masters that have this key keep its place: the others may give
+        /// their votes to clients that can win, and if the key is a live owner's, this waiter is still next when it goes.
+        std::int64_t obstacle = 0;
     };
 
     void acquire_in_turn(command& out, std::string_view key, std::string_view token, milliseconds ttl,
@@ -82,6 +90,9 @@ return math.max(time[1] * 1000000 + time[2], last))",
                 .add(who.rank)
                 .add(who.moment.count())
                 .add(fenced() ? 1 : 0);
+            if (who.obstacle != 0) {
+                out.add(who.obstacle);
+            }
         }
     }
 
@@ -104,12 +115,12 @@ if not held then return 0 end
 return held == ARGV[1] and 1 or -1)",
                                              "228ba06275d695cd59bf24c686526539452f375c"};
 
-    /// While this object exists, releases also tell the masters about this waiter.
+    /// While this object exists, releases also tell the masters about this waiter, unless it has an obstacle.
     class [[nodiscard]] staying_next {
     public:
         staying_next(redlock& its, const waiter& who) noexcept
             : its_{its} {
-            its_.next_ = its_.next_key_.empty() ? waiter{} : who;
+            its_.next_ = its_.next_key_.empty() || who.obstacle != 0 ? waiter{} : who;
         }
         staying_next(const staying_next&) = delete;
         staying_next& operator=(const staying_next&) = delete;

@@ -23,9 +23,9 @@ class Votes : public testing::Test {
 protected:
     static constexpr std::int64_t does_not_wait = -1;
 
-    reply answer_to(std::string_view token, std::string_view name, std::int64_t rank) {
+    reply answer_to(std::string_view token, std::string_view name, std::int64_t rank, std::int64_t obstacle = 0) {
         protocol::command asked;
-        lock.acquire_in_turn(asked, "k", token, 10s, {name, rank, 300ms});
+        lock.acquire_in_turn(asked, "k", token, 10s, {name, rank, 300ms, obstacle});
         asked.send_whole_text();
         return redis.execute(client, asked.argv()).value();
     }
@@ -120,6 +120,21 @@ TEST_F(Votes, a_place_is_kept_for_a_moment_only) {
     give_back("a1", "a", 2);
     redis.advance(301'000);
     EXPECT_TRUE(ask("b1", "b", 1));
+}
+
+TEST_F(Votes, a_waiter_with_an_obstacle_is_next_only_where_that_key_is) {
+    EXPECT_TRUE(ask("a1", "a", does_not_wait));
+    const auto by_a = answer_to("b1", "b", does_not_wait);
+    EXPECT_EQ(answer_to("b2", "b", 9, by_a.as_integer()), by_a);
+    EXPECT_EQ(answer_to("d1", "d", 8, by_a.as_integer()), by_a) << "it has to hear of its obstacle, although b is next";
+    EXPECT_EQ(answer_to("e1", "e", 7), by_a) << "it may have the same obstacle, and has to find that out";
+    give_back("a1", "");
+    EXPECT_FALSE(ask("c1", "c", 1));
+    EXPECT_EQ(answer_to("b3", "b", 9, by_a.as_integer()), reply::status("OK"));
+
+    answer_to("d2", "d", 8, by_a.as_integer());
+    give_back("b3", "");
+    EXPECT_TRUE(ask("c2", "c", 1)) << "d has taken no place behind another key";
 }
 
 } // namespace
