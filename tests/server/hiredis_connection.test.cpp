@@ -353,6 +353,39 @@ TEST_F(HiredisConnection, NeverTakesTheLastKnownAddressOfAnotherServer) {
     }
 }
 
+TEST_F(HiredisConnection, SlowDoesNotUseALookUpThatAnEarlierConnectionHasGivenUp) {
+    const endpoint host{.host = "localhost", .port = 1};
+    detail::lookup names;
+    std::string why;
+    ASSERT_FALSE(names.find(host, lease_clock::now() + plenty, why).empty());
+    for (int i = 0; i < 2; ++i) {
+        {
+            const test::silent_name_service silence;
+            EXPECT_FALSE(names.find(host, lease_clock::now() + plenty, why).empty());
+            EXPECT_TRUE(names.pending()) << i;
+        }
+        lease_clock::sleep_until(lease_clock::now() + 1100ms); // the look-up has only the real clock
+    }
+}
+
+TEST_F(HiredisConnection, UsesTheLastKnownAddressIfNoThreadCanBeStarted) {
+    const endpoint host{.host = "localhost", .port = 1};
+    detail::lookup names;
+    std::string why;
+    ASSERT_FALSE(names.find(host, lease_clock::now() + plenty, why).empty());
+    pthread_attr_t usual{};
+    pthread_attr_t huge{};
+    ::pthread_getattr_default_np(&usual);
+    ::pthread_attr_init(&huge);
+    ::pthread_attr_setstacksize(&huge, std::size_t{1} << 60U);
+    ::pthread_setattr_default_np(&huge);
+    EXPECT_NO_THROW(EXPECT_FALSE(names.find(host, lease_clock::now() + plenty, why).empty()));
+    ::pthread_setattr_default_np(&usual);
+    ::pthread_attr_destroy(&usual);
+    ::pthread_attr_destroy(&huge);
+    EXPECT_NE(why.find("pthread_create"), std::string::npos) << why;
+}
+
 TEST_F(HiredisConnection, MovesOnFromAnAddressThatAcceptsButNeverAnswers) {
     const auto silent = detail::socket::owned(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
     sockaddr_in address{};

@@ -670,5 +670,26 @@ TEST_F(Borrower, a_lock_with_its_own_connection_sends_the_releases_that_others_h
     EXPECT_TRUE(there.has_heard({"DEL", "left"}));
 }
 
+TEST_F(Borrower, closes_its_idle_connections_if_the_server_has_no_room_for_the_shared_one) {
+    std::error_code trouble;
+    lock.await(wait_for_call, in(1s), trouble);
+    there.client_answers["INFO"] = "-ERR max number of clients reached\r\n";
+    EXPECT_TRUE(lock.execute(ping, in(1s), trouble).is_error());
+    EXPECT_FALSE(access->here().take({}, {})->is_open());
+}
+
+TEST_F(Borrower, logs_in_again_before_it_takes_a_lock_if_the_server_was_busy_but_not_in_a_loop) {
+    std::error_code trouble;
+    there.client_answers["INFO"] = "-BUSY Redis is busy running a script\r\n";
+    EXPECT_FALSE(lock.execute(ping, in(1s), trouble).is_error()) << "SCRIPT KILL has to get through";
+    there.client_answers.clear();
+    for (const auto& [pause, logins] : {std::pair{500ms, 1}, {1ms, 2}, {1000ms, 2}}) {
+        waiting_clock::time += pause;
+        lock.execute(take, in(1s), trouble);
+        EXPECT_FALSE(trouble);
+        EXPECT_EQ(there.client_commands["INFO"], logins);
+    }
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -189,6 +189,14 @@ TEST_F(ClusterBorrower, commands_that_are_redirected_to_a_dead_node_all_fail) {
     }
 }
 
+TEST_F(ClusterBorrower, nodes_that_name_each_other_are_an_error_that_passes) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv&) { return "-MOVED 7629 n:1\r\n"; };
+    servers[1].answer = [](const test::resp::argv&) { return "-MOVED 7629 n:0\r\n"; };
+    lock.send(del, no_deadline, ec);
+    EXPECT_TRUE(lock.receive(no_deadline, ec).text().starts_with("TRYAGAIN"));
+}
+
 TEST_F(ClusterBorrower, a_release_waits_for_its_master_even_if_another_one_is_down) {
     servers[0].answer = [](const test::resp::argv&) {
         return "*2\r\n*3\r\n:0\r\n:9999\r\n*2\r\n$1\r\nn\r\n:1\r\n"
@@ -235,6 +243,15 @@ TEST_F(ClusterBorrower, the_first_command_after_a_failover_delivers_a_kept_relea
     master = 5;
     lock.execute(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec);
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+}
+
+TEST_F(ClusterBorrower, a_release_that_is_the_first_command_after_a_failover_reaches_the_new_master) {
+    ASSERT_TRUE(is_served());
+    servers[0].is_silent = true;
+    master = 5;
+    lock.entrust(del, no_deadline, ec);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+    EXPECT_TRUE(lock.settle_releases({}));
 }
 
 TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed) {

@@ -400,6 +400,15 @@ TEST_F(Conversation, giving_up_does_not_hide_why_there_is_no_connection) {
     EXPECT_EQ(with->last_error(), "refused");
 }
 
+TEST_F(Conversation, remembers_what_a_stream_has_said_that_it_waits_for) {
+    there.connecting = stream::progress::pending;
+    with->ready(in(10ms));
+    there.says_what_it_waits_for = false;
+    const auto asked = ask({"PING"});
+    ASSERT_TRUE(wait(asked));
+    expect_failure(asked, errc::unreachable, "still connecting");
+}
+
 TEST_F(Conversation, each_wait_for_a_release_tries_to_connect_once) {
     there.connecting = stream::progress::failed;
     const auto release = ask_to_release();

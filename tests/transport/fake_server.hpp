@@ -89,9 +89,10 @@ struct fake_server {
     std::map<int, std::string> answers{}; // by stream, not received yet
 
     stream::progress connecting = stream::progress::connected; // `failed` takes no time, unlike with `is_down`
-    int send_error = 0;                                        // what every send() fails with
-    std::map<std::string, std::string> client_answers{};       // by subcommand of CLIENT, instead of carrying it out
-    std::map<std::string, int> client_commands{};              // how often it has heard each subcommand
+    bool says_what_it_waits_for = true;
+    int send_error = 0;                                  // what every send() fails with
+    std::map<std::string, std::string> client_answers{}; // by subcommand of CLIENT, instead of carrying it out
+    std::map<std::string, int> client_commands{};        // how often it has heard each subcommand
 
     // See run_step().
     std::function<void()> while_connecting{};
@@ -145,7 +146,7 @@ public:
             return progress::failed;
         }
         if (to_.connecting == progress::pending) {
-            why = "still connecting";
+            why = to_.says_what_it_waits_for ? "still connecting" : "";
             waiting_clock::time = std::max(waiting_clock::time, until);
             return progress::pending;
         }

@@ -8,6 +8,7 @@
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/error.hpp"
+#include "distlock/protocol/server_errors.hpp"
 #include "distlock/protocol/takes_a_lock.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/client_identity.hpp"
@@ -44,6 +45,9 @@ public:
     using time_point = lease_clock::time_point;
     using access = std::shared_ptr<server_access<Clock>>;
     using handle = typename conversation<Clock>::handle;
+
+    /// See exchange.
+    static constexpr bool has_one_server = true;
 
     explicit borrower(access of)
         : of_{std::move(of)} {}
@@ -384,6 +388,9 @@ private:
             answer = std::move(asked->answer);
             ec = asked->ec;
             reason_ = asked->reason ? *asked->reason : std::string{};
+            if (answer.is_error() && protocol::is_full(answer.text())) {
+                here().close_idle(); // to make room for the connection that we need
+            }
         } else {
             ec = errc::unknown_outcome;
             reason_ = "no reply in time";

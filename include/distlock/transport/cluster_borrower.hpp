@@ -86,13 +86,15 @@ public:
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         const auto slot = slot_of_all(argv);
         const auto until = slot && here().has_releases_at(*slot) ? Clock::now() : deadline;
+        constexpr std::chrono::milliseconds moment{500};
+        const auto enough = std::min(until, Clock::now() + here().longest_search() + moment);
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
         const bool cuts_off = trouble && last_ != nullptr && longest_ > longest_.zero();
         if (cuts_off) {
             at(*last_).cut_off_own();
         }
-        if (trouble || (answer.is_error() && !protocol::has_code(answer.text(), "WRONGTYPE"))) {
+        if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
             here().keep(argv, last_slot_);
         }
         if (cuts_off) { // the original goes down with that connection
@@ -131,6 +133,9 @@ public:
             }
             ec = first.ec;
             answer = ec ? reply{} : next.finish(first.asked, deadline, ec);
+        }
+        if (!ec && first.to != nullptr && is_redirection(answer)) {
+            answer = endless_redirections();
         }
         note(first.to, ec);
         posted_.pop_front();
@@ -192,6 +197,27 @@ private:
 
     static reply several_slots() { return reply::error("CROSSSLOT the keys are in several slots of the cluster"); }
 
+    static reply endless_redirections() {
+        return reply::error("TRYAGAIN the cluster's nodes keep redirecting to each other");
+    }
+    static bool is_redirection(const reply& answer) noexcept {
+        return answer.is_error() &&
+               (protocol::has_code(answer.text(), "MOVED") || protocol::has_code(answer.text(), "ASK"));
+    }
+    static bool is_refused(const reply& release) noexcept {
+        return release.is_error() && !protocol::has_code(release.text(), "WRONGTYPE");
+    }
+    /// Called for a release without a reply: its master may have been replaced while we sent nothing. Returns true if another one has carried it out.
+    bool reaches_successor(std::span<const std::string_view> release, time_point until) {
+        const auto* const silent = last_;
+        if (silent == nullptr || Clock::now() >= until ||
+            here().master_of(last_slot_, until, obeyed(), reason_, refusal_) == silent) {
+            return false;
+        }
+        std::error_code ec;
+        return !is_refused(execute(release, until, ec)) && !ec;
+    }
+
     std::stop_token obeyed() const noexcept { return stop_ != nullptr ? *stop_ : std::stop_token{}; }
 
     /// The cluster as this process knows it. A forked child first forgets what belongs to its parent.
@@ -250,12 +276,11 @@ private:
             here().ask_last(by);
             here().suspect();
         }
-        const bool has_moved = answer.is_error() && protocol::has_code(answer.text(), "MOVED");
-        if (!has_moved && !(answer.is_error() && protocol::has_code(answer.text(), "ASK"))) {
+        if (!is_redirection(answer)) {
             return nullptr;
         }
         const auto said = slot_redirection_in(answer.text(), by.address.host);
-        if (has_moved) {
+        if (protocol::has_code(answer.text(), "MOVED")) {
             here().suspect(); // more slots have probably moved
         }
         return said ? &here().at(said->to) : nullptr;
@@ -304,7 +329,7 @@ private:
             return refusal_.value_or(reply{});
         }
         here().suspect();
-        return reply::error("TRYAGAIN the cluster's nodes keep redirecting to each other");
+        return endless_redirections();
     }
 
     const std::shared_ptr<nodes> of_;

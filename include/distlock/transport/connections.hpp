@@ -66,6 +66,14 @@ public:
         monitor_.notify_all();
     }
 
+    /// Closes those that nobody uses. They connect again when they are next needed.
+    void close_idle() {
+        const std::lock_guard guard{monitor_};
+        for (const auto& each : idle_) {
+            each->drop(conversation<Clock>::any_stream);
+        }
+    }
+
     void leave_to_parent() noexcept { common.leave_to_parent(); }
 
 private:

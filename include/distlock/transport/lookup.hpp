@@ -15,6 +15,7 @@
 #include <cstring>
 #include <memory>
 #include <string>
+#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -51,30 +52,25 @@ public:
             question_ = nullptr;
             known_.clear();
         }
+        if (question_ && !known_.empty() && lease_clock::now() > takes_long_at_ + std::chrono::seconds{1}) {
+            take_answer(lease_clock::time_point{},
+                        why); // an earlier connection did not wait for it, so it may be out of date
+        }
         if (!question_) {
-            question_ = begin(host);
+            try {
+                question_ = begin(host);
+            } catch (const std::system_error& no_thread) {
+                why = "looking up " + host.host + ": " + no_thread.what();
+                return known_;
+            }
             takes_long_at_ = lease_clock::now() + std::chrono::milliseconds{100};
         }
         if (!known_.empty()) {
             until = std::min(until, takes_long_at_);
         }
-        {
-            question_->monitor.lock();
-            while (!question_->done && lease_clock::now() < until) {
-                question_->monitor.wait_until(until);
-            }
-            const bool done = question_->done;
-            question_->monitor.unlock();
-            if (!done) {
-                why = "looking up " + host.host;
-                return lease_clock::now() < takes_long_at_ ? std::vector<socket_address>{} : known_;
-            }
-        }
-        const auto answered = std::exchange(question_, nullptr);
-        if (answered->code == 0) {
-            known_ = std::move(answered->found);
-        } else {
-            why = ::gai_strerror(answered->code);
+        if (!take_answer(until, why)) {
+            why = "looking up " + host.host;
+            return lease_clock::now() < takes_long_at_ ? std::vector<socket_address>{} : known_;
         }
         return known_;
     }
@@ -90,6 +86,26 @@ private:
         int code = 0;
         std::vector<socket_address> found{};
     };
+
+    /// Returns false if the look-up is still running at `until`.
+    bool take_answer(time_point until, std::string& why) {
+        question_->monitor.lock();
+        while (!question_->done && lease_clock::now() < until) {
+            question_->monitor.wait_until(until);
+        }
+        const bool done = question_->done;
+        question_->monitor.unlock();
+        if (!done) {
+            return false;
+        }
+        const auto answered = std::exchange(question_, nullptr);
+        if (answered->code == 0) {
+            known_ = std::move(answered->found);
+        } else {
+            why = ::gai_strerror(answered->code);
+        }
+        return true;
+    }
 
     static int ask_system(const endpoint& host, int flags, std::vector<socket_address>& out) {
         addrinfo hints{};
