@@ -252,6 +252,8 @@ for i = 1, #KEYS, step do
         end
         -- An old call is of no use any more. If the server refuses this key, nobody can be woken, and everybody has to ask often.
         if type(pcall_('del', waiting .. '.' .. token)) == 'table' then pause = math.min(pause, 100) end
+        -- Nobody calls when a min_hold ends, and an idle server ends a BLPOP late. So the first in the line sleeps by its own clock.
+        if held == 'released' and waiter(0) == token then ring(token, pause) end
       end
       return {0, pause or 1000, (i - 1) / step + 1}
     end
@@ -279,6 +281,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "49b694bb55cd66bc06b5106ad5ecbadca1fbad89"};
+inline constexpr script line_script{line_text.text(), "3f85696721c4448c62986712eec6664d0ae8c2a7"};
 
 } // namespace distlock::protocol

@@ -124,6 +124,9 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
             pause = std::min(pause, ends - now_ + 1);
         }
     }
+    if (alone_ && holders_.contains("released") && line_.front().token == q.token) {
+        ring(q.token, pause);
+    }
     return pause;
 }
 
