@@ -58,14 +58,22 @@ TEST_F(RenewalBatchPipelined, sends_all_in_half_of_the_time_before_it_reads_a_re
     EXPECT_EQ(redis.calls().back().deadline, begun + 500ms);
 }
 
-struct pipeline_with_sentinels : scripted_pipeline {
-    static bool may_move() { return true; }
+struct pipeline_to_one_server : scripted_pipeline {
+    static constexpr bool has_one_server = true;
 };
-using RenewalBatchWithSentinels = batch_test<pipeline_with_sentinels>;
+using RenewalBatchToOneServer = batch_test<pipeline_to_one_server>;
 
-TEST_F(RenewalBatchWithSentinels, searches_only_once_for_a_master_that_is_down) {
+TEST_F(RenewalBatchToOneServer, tries_only_once_to_connect) {
     expect_renewal("a").fails(errc::unreachable);
     EXPECT_EQ(send(), confirmed_and_missed(0, 3));
+}
+
+TEST_F(RenewalBatchToOneServer, blames_no_lease_for_a_time_out) {
+    make_needless(b);
+    make_needless(c);
+    expect_renewal("a").after(1h);
+    EXPECT_EQ(send(), confirmed_and_missed(0, 1));
+    EXPECT_FALSE(a.renewal.held_others_up);
 }
 
 TEST_F(RenewalBatchPipelined, skips_leases_that_need_no_renewal_and_counts_each_batch_by_itself) {
@@ -144,6 +152,18 @@ TEST_F(RenewalBatchInTurn, sends_nothing_more_after_a_failure) {
     EXPECT_TRUE(b.renewal.held_others_up);
     EXPECT_FALSE(c.held.extension_pending());
     EXPECT_FALSE(c.renewal.held_others_up);
+}
+
+struct connection_that_breaks_for_good : scripted_connection {
+    static lease_clock::duration spare_time() { return 1s; }
+};
+using RenewalBatchOverFragileConnection = batch_test<connection_that_breaks_for_good>;
+
+TEST_F(RenewalBatchOverFragileConnection, begins_no_renewal_that_would_probably_time_out) {
+    expect_renewal("a").after(300ms);
+    expect_renewal("b").after(300ms);
+    EXPECT_EQ(send(), confirmed_and_missed(2, 1));
+    EXPECT_FALSE(c.held.extension_pending());
 }
 
 TEST_F(RenewalBatchInTurn, without_memory_the_current_renewal_is_pending) {

@@ -92,12 +92,17 @@ struct timed_observer : observer {
     std::function<void()> meanwhile = [] {};
 };
 
-struct running_rounds {
-    running_rounds() {
+struct one_timed_server : timed_server {
+    static constexpr bool has_one_server = true;
+};
+
+template <class Server>
+struct rounds_over {
+    rounds_over() {
         manual_clock::reset();
         lockstep_clock::start([this] { rounds.run(); });
     }
-    ~running_rounds() { stop(); }
+    ~rounds_over() { stop(); }
 
     void stop() {
         rounds.stop();
@@ -112,13 +117,15 @@ struct running_rounds {
     void remove(scheduled_renewal& one) { rounds.remove(one, true, false); }
     void forget(scheduled_renewal& one) { rounds.remove(one, true, true); }
 
-    timed_server server;
+    Server server;
     timed_observer owner;
     std::deque<scheduled_lease> leases;
-    renewal_rounds<timed_server, lockstep_clock> rounds{server};
+    renewal_rounds<Server, lockstep_clock> rounds{server};
 };
+using running_rounds = rounds_over<timed_server>;
 
 class RenewalRounds : public testing::Test, public running_rounds {};
+class RenewalRoundsToOneServer : public testing::Test, public rounds_over<one_timed_server> {};
 
 // ---- the schedule
 
@@ -204,6 +211,13 @@ TEST_F(RenewalRounds, wait_for_a_reply_for_half_of_what_is_left_of_the_lease) {
     EXPECT_EQ(server.limits, times{1968 / 2});
 }
 
+TEST_F(RenewalRoundsToOneServer, wait_for_a_reply_for_all_that_is_left_of_the_lease) {
+    server.delays["a"] = 500ms;
+    add("a", {.ttl = 1200ms});
+    run_until(950ms);
+    EXPECT_EQ(rounds.counters().renewals, 1U);
+}
+
 TEST_F(RenewalRounds, wait_longer_while_the_server_is_slow) {
     server.delays["a"] = 1200ms;
     add("a");
@@ -220,6 +234,15 @@ TEST_F(RenewalRounds, end_a_long_wait_for_a_new_lease_that_is_due_much_earlier) 
     add("b", {.ttl = 1500ms});
     run_until(16s);
     EXPECT_EQ(std::ranges::count(server.renewals, "b at 15500"), 1);
+}
+
+TEST_F(RenewalRounds, tell_on_time_of_the_loss_of_a_short_lease_that_begins_during_a_wait) {
+    server.delays = {{"a", hangs}, {"b", hangs}};
+    add("a");
+    run_until(10100ms);
+    add("b", {.ttl = 200ms, .observe = &owner});
+    run_until(11500ms);
+    EXPECT_EQ(owner.notes, strings{"lost at 10296"});
 }
 
 TEST_F(RenewalRounds, a_new_lease_does_not_cut_short_a_wait_that_has_not_begun) {
@@ -253,6 +276,17 @@ TEST_F(RenewalRounds, a_warning_waits_for_an_answer_that_takes_as_long_as_usual)
     run_until(20500ms);
     EXPECT_EQ(rounds.counters().misses, 0U);
     EXPECT_EQ(owner.notes.back(), "endangered at 20150");
+}
+
+TEST_F(RenewalRoundsToOneServer, a_stream_of_warnings_does_not_end_every_batch) {
+    server.delays["a"] = 300ms;
+    add("a");
+    for (auto time = 9s + 0ms; time < 11500ms; time += 100ms) {
+        run_until(time);
+        add("b", {.ttl = 3s, .max_hold = 2s, .danger_zone = 1900ms, .observe = &owner});
+    }
+    run_until(11500ms);
+    EXPECT_TRUE(leases.front().held.valid(manual_clock::start() + 35s));
 }
 
 TEST_F(RenewalRounds, do_not_warn_if_the_reply_comes_before_the_danger_zone) {

@@ -78,6 +78,8 @@ public:
     time_point valid_until() const noexcept { return hold_.valid_until(); }
     /// (A) How long a new lease lasts.
     milliseconds ttl() const noexcept { return options_.ttl; }
+    /// (A) How long before its end the owner wants to be warned.
+    lease_clock::duration danger_zone() const noexcept { return options_.danger_zone; }
     /// (A) How much earlier than due() the renewal may be sent to join a batch.
     lease_clock::duration tolerance() const noexcept { return lease_clock::duration{options_.ttl} / 30; }
 

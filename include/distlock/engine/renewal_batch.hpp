@@ -117,7 +117,7 @@ private:
                     command.send_whole_text();
                 }
                 each.is_asked = true;
-                if (ec != errc::unreachable || !may_move()) { // else each lease would ask the sentinels again
+                if (ec != errc::unreachable || !exchange<Conn>::has_one_server) { // else each lease would connect again
                     each.ticket = server_.post(command, unless_hurried(sent_by), ec);
                 }
                 if (ec) {
@@ -144,6 +144,7 @@ private:
 
     void ask_in_turn(std::span<entry> all) {
         std::error_code ec;
+        lease_clock::duration took{0}; // the last renewal
         for (auto& each : all) {
             protocol::command command;
             if (!each.of->lease.write(command, Clock::now())) {
@@ -151,7 +152,11 @@ private:
             }
             each.is_asked = true;
             asked_at_ = Clock::now();
+            if (!server_.reconnects() && deadline_ - asked_at_ < 2 * took) { // a time-out would break it for good
+                ec = errc::unreachable;
+            }
             const auto answer = ec ? reply{} : server_.call(command, unless_hurried(deadline_), ec);
+            took = Clock::now() - asked_at_;
             if (ec) {
                 no_answer(each, ec);
                 ec = errc::unreachable; // do not try to connect again in this round
@@ -210,7 +215,8 @@ private:
     void no_answer(entry& each, std::error_code why) {
         each.is_asked = false;
         const auto now = Clock::now();
-        each.of->held_others_up = now - asked_at_ >= worth_noticing;
+        // With one server, no lease is more to blame than any other.
+        each.of->held_others_up = !exchange<Conn>::has_one_server && now - asked_at_ >= worth_noticing;
         each.of->lease.failed(why, now);
         ++result_.missed;
     }
