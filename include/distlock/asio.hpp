@@ -255,12 +255,18 @@ public:
     executor_type get_executor() const noexcept { return its_->server->on->executor(); }
 
 private:
+    static std::string_view first_key(const std::string& key, auto... /*permits*/) { return key; }
+    static std::string_view first_key(const std::vector<std::string>& keys) {
+        return keys.empty() ? std::string_view{} : keys.front();
+    }
+
     template <class... What>
     static auto make(basic_asio_pool<connection>& over, bool is_shared, lock_options options, What... what) {
         if (options.watchdog != nullptr && options.watchdog->is_on_event_loop() &&
             options.watchdog != over.watchdog()) {
             throw std::system_error{errc::invalid_argument,
-                                    "the watchdog belongs to another asio_pool: use that of the lock's own"};
+                                    "construct " + detail::in_quotes(first_key(what...)) +
+                                        ": the watchdog belongs to another asio_pool: use that of the lock's own"};
         }
         return detail::make_on<state>(over.server_->on, over.server_, is_shared, std::move(options),
                                       std::move(what)...);

@@ -596,7 +596,12 @@ TEST_F(asio_test, APoolsWatchdogIsOnlyForItsOwnLocks) {
     hiredis_connection blocking{server().url_unix()};
     EXPECT_THROW((redis_lock{blocking, "k", how}), std::system_error);
     asio_pool other{io, server().url_unix()};
-    EXPECT_THROW((asio_lock{other, "k", how}), std::system_error);
+    try {
+        const asio_lock lock{other, "orders", how};
+        ADD_FAILURE() << "the watchdog was accepted";
+    } catch (const std::system_error& error) {
+        EXPECT_NE(std::string{error.what()}.find("\"orders\": the watchdog"), std::string::npos) << error.what();
+    }
 }
 
 TEST_F(asio_test, WorkThatStoodStillUntilItsLeaseWasOverIsNoSuccess) {

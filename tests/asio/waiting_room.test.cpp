@@ -42,14 +42,15 @@ class WaitingRoom : public testing::Test {
 protected:
     using room = waiting_room<job_queue>;
 
-    /// Lets somebody wait whose name is noted in `asked` when it asks the server, or behind a '!' when it fails with another. `meets`: what it does then.
+    /// Lets somebody wait whose name is noted in `asked` when it asks the server, or behind a '!' when it fails with another, or a '?' when
+    /// it continues that one's outage. `meets`: what it does then.
     void enter(
         const std::string& name, std::optional<lease_clock::duration> patience, std::function<void()> meets = [] {}) {
         const auto who = std::make_shared<room::waiter>();
         who->question = "k";
         who->keys = keys;
-        who->ask = [this, name, meets = std::move(meets)](const room::waiter&, const failure* others) {
-            asked += others != nullptr ? '!' + name : name;
+        who->ask = [this, name, meets = std::move(meets)](const room::waiter& me, const failure* others) {
+            asked += others != nullptr ? '!' + name : me.is_outage ? '?' + name : name;
             meets();
             return std::exchange(result, {});
         };
@@ -134,6 +135,18 @@ TEST_F(WaitingRoom, a_waiter_for_other_keys_keeps_its_turn_and_asks_for_itself) 
     });
     loop.run();
     EXPECT_EQ(asked, "ab");
+}
+
+TEST_F(WaitingRoom, a_waiter_that_came_during_an_outage_does_not_begin_to_count_anew) {
+    enter("a", std::nullopt, [&] {
+        loop.time += 1s;
+        enter("b", std::nullopt);
+        enter("c", std::nullopt);
+        loop.time += 9s;
+        result.ec = errc::unreachable;
+    });
+    loop.run();
+    EXPECT_EQ(asked, "a?bc");
 }
 
 } // namespace

@@ -300,5 +300,12 @@ TEST_F(Pacing, three_grants_without_replicas_are_an_outage_however_long_the_line
     }
 }
 
+TEST_F(Pacing, counts_an_outage_that_the_caller_has_waited_through_behind_others) {
+    for (const bool is_outage : {false, true}) {
+        auto it = made({.since = t0 - 9s, .is_outage = is_outage});
+        EXPECT_EQ(it.attempt(t0), is_outage ? t0 + 1s : t0 + 10s);
+    }
+}
+
 } // namespace
 } // namespace distlock::detail

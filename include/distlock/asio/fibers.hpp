@@ -185,6 +185,9 @@ private:
             idle_.push_back(all_.emplace_back(std::make_unique<fiber>(*this)).get());
         }
         auto* const next = idle_.back();
+        if (is_over_) {
+            working_.push_back(next);
+        }
         idle_.pop_back();
         next->job_ = std::move(jobs_.front());
         jobs_.pop_front();
@@ -202,6 +205,7 @@ private:
         is_over_ = true;
         for (const auto& each : all_) {
             each->alarm_.reset();
+            working_.push_back(each.get());
         }
         const std::lock_guard guard{mutex_};
         jobs_.emplace_back([this] { end_.request_stop(); });
@@ -220,8 +224,9 @@ private:
         while (run_next()) {
         }
         bool is_busy = false;
-        for (const auto& each : all_) {
-            is_busy = is_busy || (each->job_ && !each->is_resident);
+        std::erase_if(working_, [](const fiber* each) { return !each->job_; });
+        for (auto* const each : working_) {
+            is_busy = is_busy || !each->is_resident;
             each->call(); // so that it checks again what it waits for
         }
         is_alone_ = false;
@@ -261,6 +266,8 @@ private:
     bool prefers_jobs_ = false; // each time the other way, so that many waiters do not keep new jobs out
     std::vector<std::unique_ptr<fiber>> all_;
     std::vector<fiber*> idle_;
+    std::vector<fiber*>
+        working_; // at the end of the context: those that may have a job. Each lock's destructor looks at them
     std::stop_source end_;
     lease_clock::time_point farewell_ends_{};
     lease_clock::duration skipped_{0};

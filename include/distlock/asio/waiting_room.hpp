@@ -45,6 +45,8 @@ public:
         std::string_view keys{};                  ///< if it needs further keys, its failures may be due to those
 
         std::optional<time_point> since{}; ///< when it began to wait here
+        bool is_outage =
+            false; ///< the one before it has given up, so the time since then counts as time without an answer
         std::stop_token stop{};
         std::optional<std::stop_callback<std::function<void()>>> on_stop{};
         typename Loop::alarm alarm{};
@@ -87,8 +89,11 @@ private:
         const bool has_given_up = !who.deadline && !who.stop.stop_requested() &&
                                   (met.ec == errc::unreachable || met.ec == errc::unknown_outcome ||
                                    met.ec == errc::refused || met.ec == errc::not_replicated);
+        const auto is_affected = [&](const auto& each) {
+            return has_given_up && !each->deadline && (each->keys == who.keys || met.ec != errc::refused);
+        };
         const auto is_due = [&](const auto& each) {
-            return !each->deadline && (each->keys == who.keys || met.ec != errc::refused) &&
+            return is_affected(each) &&
                    std::chrono::floor<std::chrono::milliseconds>(on_.now() - *each->since) >= each->gives_up_after;
         };
         while (has_given_up && std::ranges::any_of(others, is_due)) {
@@ -101,6 +106,7 @@ private:
         }
         const bool was_late = met.ec || (who.deadline && on_.now() >= *who.deadline);
         const auto next = take(others, was_late ? first_with_time(others, on_.now()) : others.begin());
+        next->is_outage = is_affected(next);
         on_.start([this, next] { ask(*next); }, true);
     }
     /// Called when a waiter is cancelled or its deadline has passed.

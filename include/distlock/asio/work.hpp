@@ -134,6 +134,7 @@ struct asio_work {
                 const auto work = [&](std::error_code& ec) {
                     auto mine = limit;
                     mine.since = me.since;
+                    mine.is_outage = me.is_outage;
                     if (!its->lock.owns_lock()) {
                         ++its->attempts;
                     }

@@ -19,6 +19,8 @@ struct wait_limit {
     bool shares = false;
     /// Since when the caller has been waiting already, behind others in this process that want the lock too.
     std::optional<lease_clock::time_point> since{};
+    /// Those others have had no useful answer in all that time.
+    bool is_outage = false;
 
     static constexpr wait_limit once() noexcept { return {.waits = false}; }
 
