@@ -98,8 +98,8 @@ public:
         return converted(*std::unique_ptr<redisReply, freed>{static_cast<redisReply*>(answer)});
     }
 
-    /// Optional: lets a lock leave a server that has become a replica.
-    void drop() { context_.reset(); }
+    void drop() { context_.reset(); }             // optional: a lock leaves a server that has become a replica
+    const void* unshared() const { return this; } // optional: a lock refuses a watchdog on its own connection
 
 private:
     bool connect(lease_clock::time_point deadline) {

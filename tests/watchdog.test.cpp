@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: MIT
 #include "support/eventually.hpp"
+#include "support/in_a_fork.hpp"
 
 #include <distlock/redis_lock.hpp>
 #include <distlock/watchdog.hpp>
@@ -51,6 +52,19 @@ TEST(Watchdog, leaves_the_signals_to_the_program) {
     lock.lock();
     ASSERT_TRUE(eventually([&] { return dogs.was_asked.load(); }));
     EXPECT_FALSE(dogs.takes_signals);
+}
+
+TEST(Watchdog, in_a_forked_child_where_it_cannot_work_the_lock_fails_before_it_asks) {
+    curious redis;
+    forgetful dogs;
+    watchdog<forgetful> dog{dogs};
+    redis_lock lock{redis, "k", {.watchdog = &dog}};
+    EXPECT_EQ(in_a_fork([&] {
+                  std::error_code ec;
+                  lock.lock(ec);
+                  return ec != errc::invalid_argument ? 1 : redis.was_asked ? 2 : 0;
+              }),
+              0);
 }
 
 TEST(Watchdog, counts_what_it_could_not_renew) {

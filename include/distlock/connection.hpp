@@ -26,7 +26,7 @@ namespace distlock {
 ///   Also have the server close the old connection (CLIENT KILL). Otherwise an attempt that was delayed there can arrive after its undoing, and keep a
 ///   free lock taken for its ttl.
 /// - In a forked child, make a new connection. Otherwise parent and child get each other's replies, and two may own a lock.
-/// - Only one thread at a time uses it.
+/// - Only one thread at a time uses it. Throw nothing that is not derived from std::exception.
 ///
 /// Optional members:
 /// - `std::string_view address() const`: where the server is, for error messages.
@@ -39,6 +39,9 @@ namespace distlock {
 /// - `void entrust(argv, deadline, ec)`: as `send` below, for the release of a lock, which may be carried out late and more than
 ///   once. The connection makes sure that the server gets the command, with the next command at the latest, even if `ec` says that
 ///   it could not be sent now. Without this member a release is lost if the stream breaks and the lock object no longer exists.
+/// - `duration spare_time() const`: how much longer than usual a waiting lock allows `await` to take, if a time-out breaks the transport for good.
+/// - `const void* unshared() const`: identifies the stream, for example by `this`. Any thread may call it. A lock then refuses a watchdog that
+///   uses the same stream.
 /// - `C another() const`: returns one more connection to the same server, not yet connected. It may read only members that
 ///   never change, because a forked child calls it, and at the fork a thread of the parent may have been changing the others.
 template <class C>

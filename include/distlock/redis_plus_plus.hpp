@@ -91,6 +91,8 @@ public:
     redis_plus_plus another() const noexcept { return redis_plus_plus{redis_}; }
 
     /// See connection.hpp.
+    const void* unshared() const noexcept { return this; }
+    /// See connection.hpp.
     std::string_view address() const noexcept { return "a sw::redis::Redis"; }
     /// See connection.hpp.
     std::string_view last_error() const noexcept { return reason_; }

@@ -21,7 +21,7 @@
 
 namespace distlock {
 
-/// Renews leases while they are held: any number of locks, of any kind, from one thread.
+/// Renews leases while they are held: locks of any kind, from one thread, up to 256 per round trip.
 ///
 ///     distlock::watchdog watchdog{redis}; // a pool, or a connection of its own
 ///     distlock::redis_lock lock{redis, "orders:42", {.ttl = 30s, .watchdog = &watchdog}};
@@ -32,7 +32,7 @@ namespace distlock {
 ///
 /// It must outlive the locks that use it. Its connection must lead to the same server and the same database as
 /// theirs; for a redlock, to the same masters: `watchdog<quorum<hiredis_connection>>`. Callbacks run on its thread
-/// and delay the renewals behind them, so keep them short.
+/// and delay the renewals behind them, so keep them short. All signals are blocked there, so raise() has no effect.
 ///
 /// The connection has to reconnect by itself, which a hiredis_ref does not. Over one without `send` (connection.hpp), each renewal takes a round trip
 /// of its own, and all of them have to fit into a third of the ttl.
@@ -78,6 +78,12 @@ public:
     }
     /// Used by the locks.
     bool is_on_event_loop() const noexcept override { return detail::is_event_loop<Clock>; }
+    /// Used by the locks.
+    bool works_here() const noexcept override {
+        return has_another || core_.load()->generation == detail::fork_generation();
+    }
+    /// Used by the locks.
+    const void* unshared() const noexcept override { return detail::unshared_by(core_.load()->conn); }
     /// Used by a renewer of your own that passes its leases to this watchdog.
     /// @{
     void add(renewable& lease) override { lease.start_with(*this); }
@@ -86,6 +92,8 @@ public:
     /// @}
 
 private:
+    static constexpr bool has_another = requires(const Conn& conn) { new Conn(conn.another()); };
+
     struct core {
         explicit core(std::unique_ptr<Conn> connection, Conn* borrowed = nullptr)
             : own{std::move(connection)}
@@ -159,7 +167,7 @@ private:
         if (inherited->generation == detail::fork_generation()) {
             return *inherited;
         }
-        if constexpr (requires { new Conn(std::as_const(inherited->conn).another()); }) {
+        if constexpr (has_another) {
             // Our own connections start anew in a child by themselves. Go on sharing such a one, because the locks leave their releases there.
             auto fresh =
                 detail::exchange<Conn>::settles_releases && !inherited->own
@@ -170,8 +178,7 @@ private:
             }
             return *inherited; // another thread of this process was faster
         } else {
-            throw std::system_error{errc::invalid_argument,
-                                    "the watchdog was made before a fork, and its transport has no another()"};
+            throw std::system_error{errc::invalid_argument, detail::complaint_about_fork};
         }
     }
 

@@ -490,6 +490,7 @@ TEST_F(Acquire, a_debt_is_paid_by_the_destructor) {
         redis.expect(del(same_as(token))).answers(yes());
     }
     redis.expect_done();
+    EXPECT_EQ(redis.calls().back().deadline - manual_clock::now(), 1s) << "a time-out would break the connection";
 }
 
 TEST_F(Acquire, a_debt_to_a_silent_server_is_paid_after_the_ttl_too) {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #include <distlock/hiredis.hpp>
 #include <distlock/redis_lock.hpp>
+#include <distlock/watchdog.hpp>
 
 #include "support/redis_server.hpp"
 #include "support/server_test.hpp"
@@ -79,6 +80,57 @@ TEST_F(HiredisRef, RefusesWhatIsNoContext) {
     EXPECT_THROW((hiredis_ref{mine.get(), -1ms}), std::system_error);
     hiredis_ref conn{mine.get()};
     EXPECT_THROW(conn.reset(nullptr), std::system_error);
+}
+
+TEST_F(HiredisRef, ALockRefusesAWatchdogOnItsOwnContext) {
+    const auto ours = open();
+    const auto other = open();
+    hiredis_ref redis{ours.get()};
+    watchdog<hiredis_ref> apart{other.get()};
+    EXPECT_NO_THROW((redis_lock{redis, "k", {.watchdog = &apart}}));
+    watchdog<hiredis_ref> beside{ours.get()};
+    try {
+        const redis_lock lock{redis, "k", {.watchdog = &beside}};
+        ADD_FAILURE() << "the watchdog was accepted";
+    } catch (const std::system_error& error) {
+        EXPECT_EQ(error.code(), errc::invalid_argument);
+        EXPECT_NE(std::string{error.what()}.find("give the watchdog one of its own"), std::string::npos);
+    }
+}
+
+TEST_F(HiredisRef, AServerThatIsNoMasterEndsTheWaitAndTheProgramHasToReconnect) {
+    const auto ours = open();
+    hiredis_ref redis{ours.get()};
+    redis_lock lock{redis, "k"};
+    ask({"REPLICAOF", "127.0.0.1", std::to_string(server().port())});
+    std::error_code ec;
+    lock.lock(ec);
+    ask({"REPLICAOF", "NO", "ONE"});
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_NE(lock.last_error().find("READONLY"), std::string::npos) << lock.last_error();
+    EXPECT_NE(ours->err, 0);
+}
+
+TEST_F(HiredisRef, TheCheckForASharedWatchdogFollowsAReset) {
+    const auto first = open();
+    const auto second = open();
+    hiredis_ref its{first.get()};
+    watchdog renewing{its};
+    its.reset(second.get());
+    EXPECT_THROW((redis_lock{its, "k", {.watchdog = &renewing}}), std::system_error);
+    hiredis_ref ours{first.get()};
+    EXPECT_NO_THROW((redis_lock{ours, "k", {.watchdog = &renewing}}));
+}
+
+TEST_F(HiredisRef, LockDoesNotWaitForABrokenContext) {
+    const auto ours = open();
+    hiredis_ref redis{ours.get()};
+    redis_lock lock{redis, "k", {.give_up_after = unlimited}};
+    redis.drop();
+    std::error_code ec;
+    lock.lock(ec);
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_NE(lock.last_error().find("was closed"), std::string::npos) << lock.last_error();
 }
 
 TEST_F(HiredisRef, BrokenContextIsUnreachableAndSaysWhy) {

@@ -73,6 +73,11 @@ TEST_F(RedisPlusPlus, WatchdogRenewsOverIt) {
     EXPECT_TRUE(test::eventually([&] { return renewing.count().renewals > 0; }));
 }
 
+TEST_F(RedisPlusPlus, ALockRefusesAWatchdogOnItsOwnConnection) {
+    watchdog renewing{conn};
+    EXPECT_THROW((redis_lock{conn, "k", {.watchdog = &renewing}}), std::system_error);
+}
+
 TEST_F(RedisPlusPlus, AnErrorReplyIsAnAnswer) {
     const auto id = run(conn, {"CLIENT", "ID"});
     EXPECT_TRUE(run(conn, {"EVALSHA", std::string(40, '0'), "0"}).text().starts_with("NOSCRIPT "));

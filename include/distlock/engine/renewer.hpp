@@ -16,6 +16,8 @@ namespace detail {
 class hold;
 class notices;
 
+inline constexpr auto complaint_about_fork = "the watchdog was made before a fork, and its transport has no another()";
+
 /// A lock's lease as its renewer sees it. The lock owns all of it.
 struct watched_lease {
     const protocol::exclusive& protocol;
@@ -71,6 +73,10 @@ public:
     bool asks_several() const noexcept { return asks_several_; }
     /// Whether it belongs to an asio_pool.
     virtual bool is_on_event_loop() const noexcept { return false; }
+    /// The stream that its thread has to have to itself, or nullptr (see connection.hpp). A renewer that passes its leases on forwards this.
+    virtual const void* unshared() const noexcept { return nullptr; }
+    /// False in a forked child where it cannot start anew.
+    virtual bool works_here() const noexcept { return true; }
     /// Whether it can renew a lock on several masters (`several`) or on one server.
     bool serves(bool several) const noexcept { return register_with_own_ != nullptr || several == asks_several_; }
 
