@@ -103,6 +103,24 @@ TEST_F(RedisLock, scoped_lock_and_std_lock_over_two) {
     EXPECT_FALSE(a.owns_lock() || b.owns_lock());
 }
 
+TEST_F(RedisLock, an_unlock_that_releases_nothing_does_not_end_a_round_of_std_lock) {
+    auto& order = detail::per_thread<detail::lock_order>();
+    for (const auto* const key : {"z", "k"}) {
+        order.note_busy(key);
+        order.note_unlock();
+        order.begin_round(key, {});
+    }
+    blocking_lock first{redis, "k", {.ttl = 10s}};
+    redis.expect(set(capture(token)));
+    first.lock(ec);
+    order.note_taken<manual_clock>(first);
+    blocking_lock{redis, "other"}.unlock();
+    EXPECT_GT(order.begin_try("z", manual_clock::now()), 0s);
+    redis.expect(del(same_as(token))).answers(yes());
+    first.unlock();
+    EXPECT_EQ(order.begin_try("z", manual_clock::now()), 0s);
+}
+
 // Other lock libraries have got this wrong: keys may contain any octets, and are sent unchanged.
 TEST_F(RedisLock, case_66_any_key_goes_out_as_it_is) {
     for (const std::string& key : {std::string{"a b"}, std::string{"\0\r\n", 3}, std::string{"%s%n"}, std::string{"}{"},

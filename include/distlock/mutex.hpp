@@ -148,7 +148,7 @@ public:
     void lock() { acquire(std::numeric_limits<double>::infinity()); }
 
     /// Tries once, without waiting. Returns false if somebody else has the mutex, or if another thread is just asking the server for it. Problems with
-    /// the server are errors.
+    /// the server are errors. Inside std::lock it may wait for up to a second, once that has had to start over twice.
     bool try_lock() { return acquire(0); }
 
     /// Waits for `wait` at most. Returns false if somebody else had the mutex all that time.

@@ -16,6 +16,7 @@
 #include <chrono>
 #include <stop_token>
 #include <string>
+#include <string_view>
 #include <system_error>
 #include <utility>
 
@@ -72,6 +73,9 @@ private:
     public:
         explicit reader(read_write_lock& of) noexcept
             : of_{of} {}
+
+        std::string_view key() const noexcept { return of_.key(); }
+        lease_clock::duration remaining() const noexcept { return of_.remaining(); }
 
     private:
         bool acquire(detail::wait_limit limit, const std::stop_token& stop, std::error_code& ec, std::string* why) {

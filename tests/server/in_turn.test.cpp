@@ -21,6 +21,7 @@
 #include <atomic>
 #include <chrono>
 #include <memory>
+#include <mutex>
 #include <string>
 #include <thread>
 #include <vector>
@@ -131,6 +132,31 @@ TEST_F(InTurn, also_who_only_polls) {
         polls.unlock();
     }
     is_over = true;
+}
+
+TEST_F(InTurn, std_lock_needs_few_rounds_in_opposite_orders) {
+    struct counted_lock : redis_lock<hiredis_connection> {
+        using redis_lock::redis_lock;
+        void lock() {
+            ++rounds;
+            redis_lock::lock();
+        }
+        int rounds = 0;
+    };
+    constexpr int each = 10;
+    std::vector<std::jthread> threads;
+    for (int i = 0; i < 2 * loops; ++i) {
+        threads.emplace_back([&, i] {
+            hiredis_connection redis{url, patient};
+            counted_lock first{redis, i % 2 == 0 ? "a" : "b"};
+            counted_lock second{redis, i % 2 == 0 ? "b" : "a"};
+            for (int turn = 0; turn < each; ++turn) {
+                const std::scoped_lock both{first, second};
+                EXPECT_TRUE(first.extend() && second.extend());
+            }
+            EXPECT_LE(first.rounds + second.rounds, 8 * each);
+        });
+    }
 }
 
 TEST(InTurnOnSeveralMasters, every_one_has_a_share) {

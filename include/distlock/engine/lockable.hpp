@@ -3,7 +3,9 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/message.hpp"
+#include "distlock/detail/per_thread.hpp"
 #include "distlock/detail/time_left.hpp"
+#include "distlock/engine/lock_order.hpp"
 #include "distlock/engine/wait_limit.hpp"
 
 #include <chrono>
@@ -21,16 +23,34 @@ namespace distlock::detail {
 ///
 ///     bool acquire(const wait_limit&, const std::stop_token&, std::error_code& ec, std::string* why);
 ///
-/// It returns true if the lock was acquired. If it sets `ec`, it also writes the reason to `why`, unless that is null.
+/// It returns true if the lock was acquired. If it sets `ec`, it also writes the reason to `why`, unless that is null. The lock also
+/// needs key() and remaining().
 template <class Lock, class Clock>
 class lockable {
 public:
-    void lock() { acquire_or_throw("lock", {}, {}); }
+    void lock() { lock(std::stop_token{}); }
     void lock(std::error_code& ec) { lock(std::stop_token{}, ec); }
-    void lock(const std::stop_token& stop) { acquire_or_throw("lock", {}, stop); }
+    void lock(const std::stop_token& stop) {
+        auto& order = per_thread<lock_order>();
+        order.begin_round(self().key(), stop);
+        acquire_or_throw("lock", {}, stop);
+        order.template note_taken<Clock>(self());
+    }
     void lock(const std::stop_token& stop, std::error_code& ec) { self().acquire({}, stop, ec, nullptr); }
 
-    [[nodiscard]] bool try_lock() { return acquire_or_throw("try_lock", wait_limit::once(), {}); }
+    [[nodiscard]] bool try_lock() {
+        auto& order = per_thread<lock_order>();
+        const auto now = Clock::now();
+        const auto limit = wait_limit::after(now, order.begin_try(self().key(), now));
+        const auto stop = limit.waits ? order.stop() : std::stop_token{};
+        std::error_code trouble; // a short wait gives the server less time than a plain try does
+        bool acquired = limit.waits && self().acquire(limit, stop, trouble, nullptr);
+        if (!limit.waits || trouble) {
+            acquired = acquire_or_throw("try_lock", wait_limit::once(), stop);
+        }
+        acquired ? order.template note_taken<Clock>(self()) : order.note_busy(self().key());
+        return acquired;
+    }
     bool try_lock(std::error_code& ec) { return self().acquire(wait_limit::once(), {}, ec, nullptr); }
 
     template <class Rep, class Period>
@@ -69,6 +89,9 @@ public:
 protected:
     lockable() = default;
     ~lockable() = default;
+
+    /// To be called by unlock().
+    static void note_unlock() noexcept { per_thread<lock_order>().note_unlock(); }
 
 private:
     Lock& self() noexcept { return static_cast<Lock&>(*this); }
