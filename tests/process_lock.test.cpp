@@ -167,6 +167,14 @@ TEST_F(ProcessLock, does_not_pass_on_what_has_less_than_half_left) {
     }
 }
 
+TEST_F(ProcessLock, acquires_each_time_if_no_lease_has_as_much_as_it_needs) {
+    shared_lock_type needy{lock, {.need = unlimited}};
+    for (int i = 1; i <= 2; ++i) {
+        const std::lock_guard guard{needy};
+        EXPECT_EQ(lock.acquired, i);
+    }
+}
+
 TEST_F(ProcessLock, a_lost_lease_is_not_entered_by_the_next_thread) {
     it.lock();
     auto next = visitor(1);
@@ -475,6 +483,15 @@ protected:
     asking_lock lock;
     process_lock<asking_lock, clock> it{lock, {.longest_run = 1h}}; // no pause for other processes
 };
+
+TEST_F(ProcessLockBehindACommand, a_lock_that_is_free_most_of_the_time_needs_no_pause_for_others) {
+    for (auto passed = 0min; passed < 2h; passed += 1min) {
+        it.lock();
+        ASSERT_EQ(manual_clock::elapsed(), passed);
+        it.unlock();
+        manual_clock::advance(1min);
+    }
+}
 
 TEST_F(ProcessLockBehindACommand, an_answer_that_is_on_its_way_is_no_outage) {
     manual_clock::at(70ms, [this] { lock.sent = manual_clock::now(); }); // the next command follows at once

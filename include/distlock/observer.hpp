@@ -14,7 +14,8 @@ namespace distlock {
 /// lock_options::observe. It must outlive the locks that name it, and for an asio_lock the io_context.
 ///
 /// Members are called on the thread that uses the lock; `renewed`, `endangered` and `lost` also on the watchdog's thread. No internal
-/// lock is held during a call. Exceptions are ignored. Do not destroy the lock from here. (exit() does that to a static lock.)
+/// lock is held during a call. Exceptions are ignored. Do not destroy the lock from here. (exit() does that to a static lock.) Nor lock a
+/// process_lock or recursive_lock that wraps it: that hold would never be released.
 class observer {
 public:
     /// The unit of all times here.

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/limits.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/no_connection.hpp"
 #include "distlock/engine/lockable.hpp"
@@ -29,7 +30,7 @@ namespace distlock {
 /// How a process_lock shares with other processes.
 struct pass_options {
     /// After the threads of this process have kept the lock busy for this long, they leave it free for a tenth of
-    /// that time, so that other processes can get it. Zero: the process gets the lock for one thread at a time, as
+    /// that time (50 ms at most), so that other processes can get it. Zero: the process gets the lock for one thread at a time, as
     /// often as every other waiter. At most a day.
     std::chrono::milliseconds longest_run{50};
     /// How many times in a row the threads may pass a lease on before it is released. No limit by default.
@@ -110,6 +111,7 @@ public:
     /// Passes the lease on to the next thread, or releases it as Lock::unlock() does. Does nothing if the calling
     /// thread does not own the lock.
     void unlock() noexcept {
+        base::note_unlock();
         if (!turn_.is_mine()) {
             return;
         }
@@ -281,9 +283,12 @@ private:
 
     static pass_options in_bounds(pass_options options) noexcept {
         options.longest_run = std::clamp<std::chrono::milliseconds>(options.longest_run, {}, std::chrono::hours{24});
+        options.need = std::clamp(options.need, {}, detail::longest_ttl); // more would overflow a lease_clock::duration
         return options;
     }
-    duration time_for_others() const noexcept { return duration{options_.longest_run} / 10; }
+    duration time_for_others() const noexcept {
+        return std::min<duration>(duration{options_.longest_run} / 10, std::chrono::milliseconds{50});
+    }
     bool run_is_over() const noexcept { return Clock::now() - run_began_ >= options_.longest_run; }
 
     bool may_stay() const noexcept {
