@@ -95,8 +95,10 @@ void report(distlock::release_outcome outcome, const Lock& lock, const options& 
     }
 }
 
-/// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives.
-void undo_attempts(distlock::pool<>& redis, const options& chosen) {
+/// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives. One more
+/// signal ends the wait for that.
+void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_relay& signals) {
+    const int before = signals.count();
     using clock = distlock::lease_clock;
     distlock::pool<>::borrower connection{redis};
     const auto give_up_at = clock::now() + std::min<clock::duration>(chosen.ttl, 6s); // longer than any time-out
@@ -105,25 +107,26 @@ void undo_attempts(distlock::pool<>& redis, const options& chosen) {
         if (connection.settle_releases(clock::now() + 100ms)) {
             return;
         }
-    } while (clock::now() < give_up_at);
+    } while (clock::now() < give_up_at && signals.count() == before);
     complain(chosen, "an earlier attempt was not answered: the lock may stay taken until its ttl is over");
 }
 
 template <class Lock>
 int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervisor& command,
-             const std::stop_token& stop) {
+             const signal_relay& signals) {
+    const auto stop = signals.stop_token();
     warn_of_nesting(chosen);
     bool acquired = false;
     try {
         acquired = acquire(lock, chosen, stop);
     } catch (const std::system_error&) {
         if (!stop.stop_requested()) {
-            undo_attempts(redis, chosen);
+            undo_attempts(redis, chosen, signals);
             throw;
         }
     }
     if (!acquired && stop.stop_requested()) {
-        undo_attempts(redis, chosen);
+        undo_attempts(redis, chosen, signals);
         return command.wait(); // after a signal the supervisor has the exit code
     }
     if (!acquired) {
@@ -139,7 +142,14 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         return command.wait();
     }
     const int code = command.wait();
-    report(release(lock), lock, chosen);
+    const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
+    const auto outcome = release(lock);
+    if (is_overdue) { // the supervisor may have been suspended too, so we do not know when the command has ended
+        complain(chosen,
+                 "it ran out while with_lock was suspended: if the command still ran, another one may have too");
+    } else {
+        report(outcome, lock, chosen);
+    }
     if (command.was_killed()) { // only now, because writing to stderr blocks if nobody reads it
         complain(chosen, "the process that watches over the command was killed, so the command is killed too");
     }
@@ -159,7 +169,7 @@ int hold(const options& chosen) {
                                         .owner = host_and_process(),
                                         .min_hold = chosen.min_hold,
                                         .watchdog = &watchdog};
-    const auto run = [&](auto lock) { return run_with(lock, redis, chosen, command, signals.stop_token()); };
+    const auto run = [&](auto lock) { return run_with(lock, redis, chosen, command, signals); };
     return chosen.shared        ? run(reader<distlock::pool<>>{redis, chosen.key, wanted})
            : chosen.permits > 0 ? run(distlock::semaphore{redis, chosen.key, chosen.permits, wanted})
                                 : run(distlock::redis_lock{redis, chosen.key, wanted});

@@ -5,6 +5,7 @@
 #include "hold.hpp"
 #include "inspect.hpp"
 #include "options.hpp"
+#include "signal_relay.hpp"
 
 #include <csignal>
 #include <exception>
@@ -35,7 +36,9 @@ int main(int argc, char** argv) {
         sigemptyset(&interrupt);
         sigaddset(&interrupt, SIGINT);
         std::signal(SIGINT, SIG_DFL);
-        raise(SIGINT);
+        if (with_lock::signal_relay::was_interrupted) {
+            raise(SIGINT);
+        }
         pthread_sigmask(SIG_UNBLOCK, &interrupt, nullptr);
     }
     return code;

@@ -42,6 +42,9 @@ What the command leaves running in the background is left alone, and has no lock
 ended the command, that is ended too. with_lock runs as two processes: if both get KILL, nobody is
 left to end what the command has started.
 
+If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt
+before it exits. Another signal ends that.
+
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free
   124    the lock was lost, so the command was ended
@@ -89,7 +92,8 @@ command_line parse(int argc, char** argv) {
         ->check(CLI::Range(0, 255).description(""))
         ->type_name("N");
     duration_option::add(app, "--ttl", chosen.ttl, 1s, 24h,
-                         "How long the lock stays taken when this machine dies (30s)");
+                         "How long the lock stays taken when this machine dies (30s).\nBelow 3s, one lost connection "
+                         "can end the command");
     duration_option::add(
         app, "--min-hold", chosen.min_hold, 0ms, 24h,
         "How long the lock stays taken at least, up to the ttl: so that a\nshort cron job does not run "

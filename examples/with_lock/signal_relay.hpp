@@ -19,9 +19,12 @@ public:
         sigaddset(&signals_, wakes_up());
         pthread_sigmask(SIG_BLOCK, &signals_, nullptr); // before there is a thread that could get them
         thread_ = std::thread{[this, &to] {
-            siginfo_t got{};
-            for (int signal = 0; !is_over_; signal = sigwaitinfo(&signals_, &got)) {
-                if (signal > 0) { // not when Ctrl-Z and fg have interrupted the call
+            while (!is_over_) {
+                siginfo_t got{};
+                const int signal = sigwaitinfo(&signals_, &got);
+                was_interrupted = was_interrupted || signal == SIGINT;
+                if (signal > 0 && !is_over_) { // not when Ctrl-Z and fg have interrupted the call
+                    ++count_;
                     stop_.request_stop();
                     const bool from_keyboard = signal == SIGINT || signal == SIGQUIT;
                     to.tell({.signal = signal, .from_terminal = from_keyboard && got.si_code == SI_KERNEL});
@@ -39,12 +42,18 @@ public:
 
     /// Stopped when a signal has come.
     std::stop_token stop_token() const { return stop_.get_token(); }
+    /// How many have come.
+    int count() const { return count_; }
+
+    /// True if this process has got SIGINT. Read it only after the relay is destroyed.
+    static inline bool was_interrupted = false;
 
 private:
     static int wakes_up() { return SIGRTMIN; }
 
     sigset_t signals_;
     std::stop_source stop_;
+    std::atomic<int> count_{0};
     std::atomic<bool> is_over_{false};
     std::thread thread_;
 };

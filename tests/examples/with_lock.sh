@@ -192,6 +192,20 @@ signals)
         lock_is_free || fail "the lock is still taken after $signal"
     done
 
+    # A shell cannot tell this from death by INT.
+    run perl -e 'system @ARGV; print $?' "$with_lock" job -- sh -c 'exit 130'
+    expect 'status after a command with the exit code 130' "$out" $((130 * 256))
+
+    # The command ends in time while with_lock is suspended for longer than the lease lasts.
+    rm -f "$folder/begun"
+    start --ttl 3s job -- sh -c "echo >'$folder/begun'; until [ -e '$folder/go' ]; do sleep 0.02; done"
+    eventually there begun
+    kill -STOP "$pid"
+    touch "$folder/go"
+    eventually lock_is_free
+    kill -CONT "$pid"
+    ends 'a command beside a suspended with_lock' 0 'it ran out while with_lock was suspended'
+
     # What the command was waiting for does not go on without it.
     start job -- sh -c "sleep 30 & echo \$! >'$folder/child'; wait"
     eventually there child
