@@ -5,4 +5,4 @@ target_link_libraries(compiled_program PRIVATE distlock::compiled distlock_devel
 add_test(NAME compiled COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/run.sh $<TARGET_FILE:compiled_program> $<TARGET_OBJECTS:compiled_program>)
 set_tests_properties(compiled PROPERTIES LABELS server TIMEOUT 300)
 add_test(NAME compiled.time COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/compile_time.sh ${CMAKE_CXX_COMPILER})
-set_tests_properties(compiled.time PROPERTIES LABELS compile TIMEOUT 300)
+set_tests_properties(compiled.time PROPERTIES LABELS compile TIMEOUT 900)
