@@ -33,6 +33,11 @@ endfunction()
 # by itself all the same. The largest stays alone, so that two processors have something to do to the end.
 set_source_files_properties(server/contract.test.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
+option(DISTLOCK_TEST_ALL_CONTRACTS "Run the contract tests for 14 pairs of a lock and a connection instead of 4" ON)
+if(DISTLOCK_TEST_ALL_CONTRACTS)
+    set_source_files_properties(server/contract.test.cpp PROPERTIES COMPILE_DEFINITIONS DISTLOCK_TEST_ALL_CONTRACTS)
+endif()
+
 # distlock_shards(<target> <label> <shards> <gtest filter>)
 function(distlock_shards target label shards filter)
     math(EXPR last "${shards} - 1")
