@@ -39,7 +39,8 @@ namespace distlock {
 /// - `void entrust(argv, deadline, ec)`: as `send` below, for the release of a lock, which may be carried out late and more than
 ///   once. The connection makes sure that the server gets the command, with the next command at the latest, even if `ec` says that
 ///   it could not be sent now. Without this member a release is lost if the stream breaks and the lock object no longer exists.
-/// - `duration spare_time() const`: how much longer than usual a waiting lock allows `await` to take, if a time-out breaks the transport for good.
+/// - `duration spare_time() const`: for a transport that cannot reconnect, so that a time-out breaks it for good. A waiting lock allows `await`
+///   to take this much longer than usual, and does not try again after an `ec`.
 /// - `const void* unshared() const`: identifies the stream, for example by `this`. Any thread may call it. A lock then refuses a watchdog that
 ///   uses the same stream.
 /// - `C another() const`: returns one more connection to the same server, not yet connected. It may read only members that

@@ -266,8 +266,8 @@ private:
     bool prefers_jobs_ = false; // each time the other way, so that many waiters do not keep new jobs out
     std::vector<std::unique_ptr<fiber>> all_;
     std::vector<fiber*> idle_;
-    std::vector<fiber*>
-        working_; // at the end of the context: those that may have a job. Each lock's destructor looks at them
+    // At the end of the context: those that may have a job. Each lock's destructor looks at them.
+    std::vector<fiber*> working_;
     std::stop_source end_;
     lease_clock::time_point farewell_ends_{};
     lease_clock::duration skipped_{0};

@@ -45,8 +45,8 @@ public:
         std::string_view keys{};                  ///< if it needs further keys, its failures may be due to those
 
         std::optional<time_point> since{}; ///< when it began to wait here
-        bool is_outage =
-            false; ///< the one before it has given up, so the time since then counts as time without an answer
+        /// The one before it has given up, so the time since then counts as time without an answer.
+        bool is_outage = false;
         std::stop_token stop{};
         std::optional<std::stop_callback<std::function<void()>>> on_stop{};
         typename Loop::alarm alarm{};

@@ -53,8 +53,8 @@ public:
             known_.clear();
         }
         if (question_ && !known_.empty() && lease_clock::now() > takes_long_at_ + std::chrono::seconds{1}) {
-            take_answer(lease_clock::time_point{},
-                        why); // an earlier connection did not wait for it, so it may be out of date
+            // An earlier connection did not wait for this answer, so it may be out of date.
+            take_answer(lease_clock::time_point{}, why);
         }
         if (!question_) {
             try {
