@@ -27,16 +27,14 @@ using strings = std::vector<std::string>;
 template <class Conn>
 using lease_over = detail::lease<protocol::exclusive, Conn, manual_clock>;
 
-/// Has two optional members of the real connections.
+/// Has an optional member of the real connections.
 struct entrusting_pipeline : scripted_pipeline {
     void entrust(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
         ++entrusted;
         send(argv, deadline, ec);
     }
-    void keep_apart(lease_clock::duration longest) { blocks_for = longest; }
 
     int entrusted = 0;
-    std::optional<lease_clock::duration> blocks_for;
 };
 
 /// Runs an action once, in the next notice of a loss or a release.
@@ -79,12 +77,6 @@ protected:
 };
 
 // ---- constructing
-
-TEST_F(BareLease, announces_blocking_commands_only_if_it_waits_for_replicas) {
-    EXPECT_FALSE(redis.blocks_for);
-    lease.emplace(redis, "k", lock_options{.replicas = 1, .replica_timeout = 70ms});
-    EXPECT_EQ(redis.blocks_for, 70ms);
-}
 
 TEST_F(BareLease, names_the_first_thing_that_is_wrong_with_its_options) {
     quorum_renewer over_quorum;

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: MIT
 #include "engine/vocabulary.hpp"
 
-#include <cstdint>
+#include <span>
 #include <string>
+#include <string_view>
+#include <system_error>
 #include <vector>
 
 namespace distlock::test {
@@ -95,34 +97,74 @@ TEST_F(ReplicaCount, is_not_asked_for_if_the_attempt_was_not_sent) {
     EXPECT_EQ(ec, errc::unreachable);
 }
 
-/// Knows its streams and its master, but does not count replies, so each of them has to be read.
-struct replicated_pipeline : scripted_pipeline {
-    void sent() = delete;
-    std::uint64_t last_stream() const { return stream; }
+/// Sends WAIT aside, as our own connections do.
+struct waiting_aside : scripted_pipeline {
+    reply execute_and_wait(std::span<const std::string_view> change, std::span<const std::string_view> blocking,
+                           lease_clock::duration /*longest*/, reply& answer, lease_clock::time_point deadline,
+                           std::error_code& ec) {
+        time_left = deadline - manual_clock::now();
+        auto changed = execute(change, deadline, ec);
+        answer = ec ? reply{} : execute(blocking, deadline, ec);
+        return changed;
+    }
     void doubt_master() { ++doubts; }
-    void keep_apart(lease_clock::duration longest) { blocks_for = longest; }
 
-    std::uint64_t stream = 1;
+    lease_clock::duration time_left{};
     int doubts = 0;
-    lease_clock::duration blocks_for{};
 };
 
-TEST_F(ReplicaCount, is_announced_to_the_transport_as_a_command_that_blocks) {
-    replicated_pipeline conn;
-    const plain_lock<replicated_pipeline> other{conn, "k", on_a_replica()};
-    EXPECT_EQ(conn.blocks_for, 50ms);
+class ReplicaCountAside : public ReplicaCount {
+protected:
+    auto& expect_grant_and_extension() {
+        conn.expect(set(capture(token))).after(10ms);
+        return conn.expect(
+            {"EVAL", std::string{protocol::exclusive::extend_script.text}, "1", "k", same_as(token), "10000"});
+    }
+
+    waiting_aside conn;
+    plain_lock<waiting_aside> aside{conn, "k", on_a_replica()};
+};
+
+TEST_F(ReplicaCountAside, follows_an_extension_of_the_grant_and_gets_its_time_after_the_deadline) {
+    expect_grant_and_extension().answers(yes());
+    conn.expect(wait()).answers(reply::integer(1));
+    EXPECT_TRUE(aside.try_lock_for(1ms, ec));
+    EXPECT_EQ(conn.time_left, 420ms);
+    conn.expect(del(same_as(token))).answers(yes());
 }
 
-TEST_F(ReplicaCount, from_another_stream_does_not_count_and_puts_the_master_in_doubt) {
-    replicated_pipeline conn;
-    plain_lock<replicated_pipeline> other{conn, "k", on_a_replica()};
-    conn.expect(set(capture(token)));
-    conn.expect(wait()).answers(reply::integer(1)).meanwhile([&] { ++conn.stream; });
-    conn.expect(del(same_as(token))).answers(yes());
-    EXPECT_FALSE(other.try_lock(ec));
-    EXPECT_EQ(ec, errc::not_replicated);
-    EXPECT_EQ(conn.doubts, 1);
+TEST_F(ReplicaCountAside, is_not_asked_for_if_the_lock_is_busy) {
+    conn.expect(set(any())).answers(reply::nil());
+    conn.expect(ask()).answers(held_for(60'000));
+    EXPECT_FALSE(aside.try_lock(ec));
+    EXPECT_FALSE(ec);
 }
+
+TEST_F(ReplicaCountAside, does_not_count_at_a_server_without_the_grant_and_puts_the_master_in_doubt) {
+    for (const auto& extended : {reply::integer(0), reply::integer(-1), reply::error("NOPERM no PEXPIRE")}) {
+        expect_grant_and_extension().answers(extended);
+        conn.expect(wait()).answers(reply::integer(1));
+        conn.expect(del(same_as(token))).answers(yes());
+        EXPECT_FALSE(aside.try_lock(ec));
+        EXPECT_EQ(ec, extended.is_error() ? errc::refused : errc::not_replicated);
+    }
+    EXPECT_EQ(conn.doubts, 3);
+}
+
+TEST_F(ReplicaCountAside, without_a_reply_is_tried_once_more_with_a_new_grant) {
+    for (int i = 0; i < 2; ++i) {
+        expect_grant_and_extension().fails(errc::unknown_outcome);
+        conn.expect(del(same_as(token))).answers(yes());
+    }
+    EXPECT_FALSE(aside.try_lock(ec));
+    EXPECT_EQ(ec, errc::not_replicated);
+    EXPECT_NE(aside.last_error().find("cannot ask for the replicas"), std::string::npos);
+}
+
+/// Does not count replies, so each of them has to be read.
+struct replicated_pipeline : scripted_pipeline {
+    void sent() = delete;
+};
 
 TEST_F(ReplicaCount, for_a_busy_lock_is_not_taken_for_the_reply_to_the_next_attempt) {
     replicated_pipeline conn;

@@ -6,18 +6,20 @@
 #include "support/finds_busy.hpp"
 #include "support/redis_server.hpp"
 
-#include <distlock/engine/exchange.hpp>
-#include <distlock/engine/replica_count.hpp>
 #include <distlock/fair_lock.hpp>
 #include <distlock/hiredis.hpp>
+#include <distlock/multi_lock.hpp>
 #include <distlock/pool.hpp>
 #include <distlock/process_lock.hpp>
-#include <distlock/protocol/command.hpp>
+#include <distlock/read_write_lock.hpp>
 #include <distlock/redis_lock.hpp>
 #include <distlock/redlock.hpp>
+#include <distlock/semaphore.hpp>
+#include <distlock/watchdog.hpp>
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <array>
 #include <chrono>
 #include <cstddef>
@@ -133,28 +135,19 @@ TEST_F(Replicas, a_busy_lock_is_busy_however_far_behind_they_are) {
     replicas[0]->resume();
 }
 
-// After a failover the next stream leads to another server, whose replicas know nothing of the grant.
-TEST_F(Replicas, count_only_if_they_were_asked_where_the_grant_was_written) {
-    fault_proxy way{primary};
-    way.on(at_command::word("SET"), fault::cut_after_reply());
-    hiredis_connection breaking{way.url_unix()};
-    detail::exchange<hiredis_connection> server{breaking};
-    const lock_options options{.ttl = 20s, .replicas = 2, .replica_timeout = 5s};
-    detail::replica_count<hiredis_connection, lease_clock> count{server, options};
-    for (const int expected : {0, 2}) { // the second grant and its WAIT go over one stream
-        protocol::command grant;
-        grant.add("SET").add("k").add("v");
-        const auto soon = lease_clock::now() + 20s;
-        std::error_code ec;
-        const auto ticket = server.post(grant, soon, ec);
-        if (expected == 0) {
-            ASSERT_TRUE(way.wait_for([](const proxy_traffic& seen) { return seen.closed == 1; }));
-            std::this_thread::sleep_for(10ms); // the connection does not look more often whether it is still open
-        }
-        count.ask(soon);
-        EXPECT_TRUE(server.collect(ticket, soon, ec).is_status("OK"));
-        EXPECT_EQ(count.count(count.collect()), expected);
-    }
+TEST_F(Replicas, are_waited_for_by_every_kind_of_lock) {
+    suspend(*replicas[0]);
+    const lock_options options{.ttl = 20s, .replicas = 2, .replica_timeout = 20ms};
+    read_write_lock reader{redis, "k", options};
+    semaphore permit{redis, "k", 2, options};
+    multi_lock both{redis, {"k", "l"}, options};
+    std::array<std::error_code, 3> ec;
+    reader.try_lock_shared(ec[0]);
+    permit.try_lock(ec[1]);
+    both.try_lock(ec[2]);
+    EXPECT_EQ(std::ranges::count(ec, make_error_code(errc::not_replicated)), 3);
+    EXPECT_FALSE(primary_admin.exists("k"));
+    replicas[0]->resume();
 }
 
 TEST_F(Replicas, need_a_connection_that_can_send_before_it_reads) {
@@ -199,6 +192,40 @@ TEST_F(Replicas, know_of_a_lock_that_was_handed_over) {
     }};
     EXPECT_TRUE(eventually([&] { return primary_admin.info("blocked_clients") == "1"; }));
     first.unlock();
+}
+
+TEST_F(Replicas, lock_objects_keep_no_connections) {
+    const auto before = std::stoi(primary_admin.info("connected_clients"));
+    std::vector<std::unique_ptr<redis_lock<hiredis_connection>>> all;
+    for (int i = 0; i < 5; ++i) {
+        const lock_options options{.ttl = 60s, .replicas = 1, .replica_timeout = 20s};
+        all.push_back(std::make_unique<redis_lock<hiredis_connection>>(redis, std::to_string(i / 2), options));
+        EXPECT_EQ(all.back()->try_lock(), i % 2 == 0);
+    }
+    EXPECT_EQ(std::stoi(primary_admin.info("connected_clients")), before + 2);
+}
+
+TEST_F(Replicas, a_lock_is_free_for_the_next_object_right_after_unlock) {
+    fault_proxy way{primary};
+    hiredis_connection slow{way.url_unix(), {.command_timeout = 5s}};
+    const lock_options options{.ttl = 60s, .replicas = 1, .replica_timeout = 20s};
+    redis_lock first{slow, "k", options};
+    redis_lock second{slow, "k", options};
+    first.lock();
+    way.on(at_command::release(), fault::delay_request(50ms));
+    first.unlock();
+    EXPECT_TRUE(second.try_lock());
+}
+
+TEST_F(Replicas, the_watchdog_repeats_a_release_that_was_lost) {
+    fault_proxy way{primary};
+    hiredis_connection breaking{way.url_unix(), {.command_timeout = 5s}};
+    watchdog dog{breaking};
+    redis_lock lock{breaking, "k", {.ttl = 10min, .watchdog = &dog, .replicas = 1, .replica_timeout = 20s}};
+    lock.lock();
+    way.on(at_command::release(), fault::lose_request());
+    lock.unlock();
+    EXPECT_TRUE(eventually([&] { return !primary_admin.exists("k"); }));
 }
 
 TEST(ReplicaOptions, are_checked) {

@@ -152,8 +152,8 @@ mistake(demoted_master_is_kept "" transport/master_check.hpp "!doubts) || until 
 # Replicas.
 mistake(wait_ignored replicated_lock engine/acquirer.hpp "found < options_.replicas)"
         "!PLANTED(wait_ignored) && found < options_.replicas)")
-mistake(lost_wait_is_consent replicated_lock engine/replica_count.hpp "return ec ? reply{} : answer;"
-        "if (PLANTED(lost_wait_is_consent) && ec) { return reply::integer(options_.replicas); }\n        @TEXT@")
+mistake(lost_wait_is_consent replicated_lock engine/replica_count.hpp "return extended.is_integer(1) ?"
+        "if (PLANTED(lost_wait_is_consent) && ec) { ec.clear(); return reply::integer(options_.replicas); }\n        @TEXT@")
 mistake(lease_over_while_waiting replicated_lock engine/acquirer.hpp "        if (replicas_.wanted()) {"
         "        const auto before_waiting = Clock::now();\n@TEXT@")
 mistake(lease_over_while_waiting "" engine/acquirer.hpp "        const auto now = Clock::now();\n        if (!PLANTED(late_grant"

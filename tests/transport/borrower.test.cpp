@@ -61,12 +61,6 @@ protected:
     std::error_code ec;
 };
 
-TEST_F(Borrower, takes_no_lock_over_a_connection_of_its_own_that_it_could_not_release) {
-    there.rights = "-NOPERM no scripts\r\n";
-    lock.keep_apart(100ms);
-    EXPECT_TRUE(lock.execute(take, in(1s), ec).is_error());
-}
-
 TEST_F(Borrower, replies_come_in_the_order_of_the_commands) {
     there.answer = [n = 0](const argv&) mutable { return ":" + std::to_string(++n) + "\r\n"; };
     for (int i = 0; i < 3; ++i) {
@@ -132,19 +126,6 @@ TEST_F(Borrower, a_stop_ends_the_wait_for_any_reply) {
     EXPECT_EQ(ec, errc::unknown_outcome);
     EXPECT_LE(waiting_clock::now() - begun, 50ms);
     lock.obey(nullptr);
-}
-
-TEST_F(Borrower, waits_for_replicas_over_a_connection_of_its_own) {
-    lock.keep_apart(100ms);
-    transport other{access};
-    lock.execute(ping, in(1s), ec);
-    other.execute(ping, in(1s), ec);
-    EXPECT_EQ(there.streams, 2);
-    transport third{access};
-    third.keep_apart(100ms);
-    third.execute(ping, in(1s), ec);
-    EXPECT_FALSE(ec);
-    EXPECT_EQ(there.streams, 2) << "there are no more, so it shares one";
 }
 
 TEST_F(Borrower, a_release_is_made_up_for_once_the_server_is_back) {
@@ -218,19 +199,15 @@ TEST_F(Borrower, try_receive_reads_what_has_arrived_and_no_more_than_it_needs) {
     EXPECT_EQ(there.receives, 0);
 }
 
-TEST_F(Borrower, remembers_the_connection_of_the_last_reply) {
+TEST_F(Borrower, only_drops_the_connection_that_has_brought_its_last_reply) {
     lock.execute(ping, in(1s), ec);
-    EXPECT_EQ(lock.last_stream(), 1U);
     lock.drop();
     EXPECT_FALSE(lock.is_open());
-    there.is_down = true;
-    lock.execute(ping, in(1s), ec);
-    EXPECT_EQ(lock.last_stream(), 1U);
-    there.is_down = false;
     answer_only_logins();
     lock.execute(ping, in(10ms), ec);
     EXPECT_EQ(lock.last_error(), "no reply in time");
-    EXPECT_EQ(lock.last_stream(), 1U);
+    lock.drop();
+    EXPECT_TRUE(lock.is_open());
 }
 
 TEST_F(Borrower, asking_only_precedes_the_next_command) {
@@ -250,162 +227,111 @@ TEST_F(Borrower, keeps_four_questions_to_use_them_again) {
     }
 }
 
-// ---- a connection of its own
+// ---- replicas
 
-/// The lock wants a connection of its own, but another one has the last.
-class BorrowerApart : public Borrower {
+/// The change is answered with 1, and WAIT with 2.
+class BorrowerReplicas : public Borrower {
 protected:
-    BorrowerApart() {
-        lock.keep_apart(100ms);
-        owner->keep_apart(100ms);
-        owner->execute(ping, in(1s), ec);
+    BorrowerReplicas() {
+        there.answer = [this](const argv& words) { return words[0] == "WAIT" ? counted : changed; };
+        lock.execute(ping, in(1s), ec);
     }
-    bool has_taken_the_connection() {
-        auto left = access->here().take({}, {});
-        if (!left) {
-            return true;
-        }
-        access->here().give_back(std::move(left));
-        return false;
+    reply confirm(lease_clock::duration time = 1h) {
+        constexpr std::array<std::string_view, 3> change{"PEXPIRE", "k", "1000"};
+        constexpr std::array<std::string_view, 3> blocking{"WAIT", "1", "300"};
+        return lock.execute_and_wait(change, blocking, 300ms, count, in(time), ec);
     }
 
-    static constexpr std::array<std::string_view, 2> give_back{"DEL", "k"};
-    std::unique_ptr<transport> owner = std::make_unique<transport>(access);
+    std::string changed = ":1\r\n";
+    std::string counted = ":2\r\n";
+    reply count;
 };
 
-TEST_F(BorrowerApart, reads_a_reply_where_it_has_sent_the_command) {
-    lock.send(ping, in(1s), ec);
-    owner.reset();
-    EXPECT_EQ(lock.receive(in(5s), ec), reply::status("OK"));
-    lock.execute(ping, in(1s), ec);
-    EXPECT_TRUE(has_taken_the_connection());
-}
-
-TEST_F(BorrowerApart, finishes_a_command_where_it_has_queued_it) {
-    const auto asked = lock.ask(ping);
-    owner.reset();
-    EXPECT_EQ(lock.finish(asked, in(1s), ec), reply::status("OK"));
-}
-
-TEST_F(BorrowerApart, a_command_follows_one_whose_reply_has_arrived_but_was_not_received) {
-    const auto grant = lock.start(take, in(1s), ec);
-    lock.go_on();
-    ASSERT_TRUE(grant->is_settled());
-    owner.reset();
-    lock.start(ping, in(1s), ec);
-    EXPECT_FALSE(has_taken_the_connection());
-}
-
-TEST_F(BorrowerApart, a_command_follows_one_whose_outcome_is_unknown) {
-    answer_only_logins();
-    lock.execute(take, in(10ms), ec);
-    owner.reset();
-    lock.send(give_back, in(1s), ec);
-    EXPECT_FALSE(has_taken_the_connection());
-}
-
-TEST_F(BorrowerApart, a_command_need_not_follow_a_release_that_was_carried_out) {
-    lock.execute(take, in(1s), ec);
-    lock.entrust(give_back, in(1s), ec);
-    lock.go_on();
-    owner.reset();
-    lock.send(take, in(1s), ec);
-    EXPECT_TRUE(has_taken_the_connection());
-}
-
-TEST_F(BorrowerApart, others_repeat_a_release_that_follows_an_unanswered_command) {
-    answer_only_logins();
-    owner->execute(take, in(10ms), ec);
-    there.heard.clear();
-    owner->entrust(give_back, in(10ms), ec);
-    transport{access}.settle_releases(in(10ms));
-    EXPECT_EQ(there.heard.size(), 2U);
-    EXPECT_EQ(there.client_commands["KILL"], 1) << "or the command could come after the release";
-    EXPECT_EQ(there.closes, 0) << "a server that hangs would not read the original any more";
-}
-
-TEST_F(BorrowerApart, the_order_to_close_its_connection_outlasts_an_outage_and_hits_no_later_command) {
-    answer_only_logins();
-    owner->execute(take, in(10ms), ec);
-    access->here().common.drop(conversation<one_thread_clock>::any_stream);
-    there.connecting = stream::progress::failed;
-    owner->entrust(give_back, in(10ms), ec);
-    transport{access}.settle_releases(in(10ms));
-    there.connecting = stream::progress::connected;
-    there.answer = [](const argv&) { return ":1\r\n"; };
-    transport{access}.settle_releases(in(10ms));
-    EXPECT_EQ(there.client_commands["KILL"], 1);
-    const int before = there.streams;
+TEST_F(BorrowerReplicas, are_asked_over_an_extra_connection_that_is_used_again) {
     for (int i = 0; i < 2; ++i) {
-        EXPECT_EQ(owner->execute(take, in(10ms), ec), reply::integer(1));
+        EXPECT_EQ(confirm(), reply::integer(1));
+        EXPECT_FALSE(ec);
+        EXPECT_EQ(std::exchange(count, {}), reply::integer(2));
     }
-    EXPECT_EQ(there.streams, before + 1);
+    EXPECT_EQ(there.streams, 2);
+    EXPECT_EQ(there.closes, 0);
 }
 
-TEST_F(BorrowerApart, others_make_up_for_a_release_that_it_could_not_send) {
-    owner->drop();
-    there.is_down = true;
-    owner->entrust(give_back, in(100ms), ec);
+TEST_F(BorrowerReplicas, are_asked_over_the_shared_connection_if_no_other_is_free) {
+    const auto taken = access->here().take({}, {});
+    EXPECT_EQ(time_taken_by([&] { confirm(); }), 0ms);
+    EXPECT_EQ(count, reply::integer(2));
+    EXPECT_EQ(there.streams, 1);
+}
+
+TEST_F(BorrowerReplicas, are_asked_over_the_shared_connection_if_no_other_opens_in_100_ms) {
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(time_taken_by([&] { confirm(); }), 100ms);
+    EXPECT_EQ(count, reply::integer(2));
+    EXPECT_NE(access->here().take({}, {}), nullptr);
+}
+
+TEST_F(BorrowerReplicas, get_their_time_on_top_of_the_command_timeout) {
+    counted = "";
+    EXPECT_EQ(time_taken_by([&] { confirm(); }), 1300ms);
     EXPECT_EQ(ec, errc::unknown_outcome);
-    there.is_down = false;
-    transport{access}.execute(ping, in(1s), ec);
-    EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+    changed = "";
+    EXPECT_EQ(time_taken_by([&] { confirm(); }), 1s);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_TRUE(lock.is_open()) << "the shared connection is not to blame";
 }
 
-TEST_F(BorrowerApart, others_make_up_for_a_refused_release_when_it_is_gone) {
-    there.answer = [](const argv&) { return "-READONLY a replica\r\n"; };
-    owner->entrust(give_back, in(1s), ec);
-    owner.reset();
-    there.heard.clear();
-    there.answer = [](const argv&) { return ":1\r\n"; };
-    EXPECT_TRUE(transport{access}.settle_releases(in(1s)));
-    EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+TEST_F(BorrowerReplicas, do_not_leave_a_blocked_connection_to_the_next_caller) {
+    counted = "";
+    confirm(10ms);
+    EXPECT_FALSE(access->here().take({}, {})->is_open());
 }
 
-TEST_F(BorrowerApart, repeats_a_release_at_its_end_if_there_is_no_reply_and_the_shared_connection_is_open) {
-    owner.reset();
-    for (const bool is_open : {false, true}) {
-        for (const bool is_answered : {false, true}) {
-            access->here().common.drop(conversation<one_thread_clock>::any_stream);
-            if (is_open) {
-                transport{access}.execute(ping, in(1s), ec);
-            }
-            {
-                transport each{access};
-                each.keep_apart(100ms);
-                each.execute(take, in(1s), ec);
-                there.heard.clear();
-                there.is_silent = !is_answered;
-                each.entrust(give_back, in(1s), ec);
-            }
-            there.is_silent = false;
-            transport{access}.settle_releases(in(1s));
-            EXPECT_EQ(there.heard.size(), is_open && !is_answered ? 2U : 1U);
-        }
+TEST_F(BorrowerReplicas, are_not_asked_again_at_a_server_that_does_not_have_the_lock) {
+    changed = ":0\r\n";
+    EXPECT_EQ(confirm(), reply::integer(0));
+    EXPECT_FALSE(access->here().take({}, {})->is_open());
+}
+
+// After a failover the next stream leads to another server, whose replicas know nothing of the change.
+TEST_F(BorrowerReplicas, only_count_on_the_stream_of_the_change) {
+    confirm();
+    there.while_sending = [&] {
+        waiting_clock::time += 10ms; // the connection does not look more often whether it is still open
+        there.is_closing = true;
+        there.while_connecting = [&] { there.is_closing = false; };
+    };
+    confirm();
+    EXPECT_EQ(count, reply::integer(2));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
+TEST_F(BorrowerReplicas, one_dead_extra_connection_condemns_the_idle_ones) {
+    const auto many = std::make_shared<server_access<one_thread_clock>>(access->to.with(3));
+    std::array extras{many->here().take({}, {}), many->here().take({}, {})};
+    for (auto& each : extras) {
+        ASSERT_TRUE(each->opens_by(in(1s)));
+        many->here().give_back(std::move(each));
     }
-}
-
-TEST_F(BorrowerApart, its_destructor_waits_for_the_reply_until_100_ms_after_the_release) {
-    auto sharing = std::make_unique<transport>(access);
-    sharing->keep_apart(100ms);
-    sharing->execute(take, in(1s), ec);
-    auto ordinary = std::make_unique<transport>(access);
     there.is_silent = true;
-    for (auto* const each : {&ordinary, &sharing, &owner}) {
-        (*each)->entrust(give_back, in(1s), ec);
-        waiting_clock::time += 30ms;
-        EXPECT_EQ(time_taken_by([&] { each->reset(); }), each == &ordinary ? 0ms : 70ms);
-    }
+    transport{many}.execute_and_wait(ping, ping, 300ms, count, in(1h), ec);
+    EXPECT_EQ(there.closes, 2);
+}
+
+TEST_F(BorrowerReplicas, idle_connections_are_replaced_after_the_shared_one_was) {
+    confirm();
+    lock.drop();
+    lock.execute(ping, in(1s), ec);
+    confirm();
+    EXPECT_EQ(there.streams, 4);
 }
 
 // ---- time limits
 
-TEST_F(Borrower, the_wait_for_replicas_is_added_to_the_command_timeout) {
+TEST_F(Borrower, waits_for_a_reply_for_the_command_timeout) {
     answer_only_logins();
     EXPECT_EQ(time_taken_by([&] { lock.execute(ping, in(1h), ec); }), 1s);
     EXPECT_LE(there.receives, 3) << "without a stop token it does not poll";
-    lock.keep_apart(300ms);
-    EXPECT_EQ(time_taken_by([&] { lock.execute(ping, in(1h), ec); }), 1300ms);
 }
 
 TEST_F(Borrower, the_command_timeout_also_ends_a_wait_that_can_be_stopped_while_another_thread_reads) {
@@ -451,18 +377,15 @@ TEST_F(Borrower, a_stop_ends_the_wait_for_a_server_that_takes_no_more_data) {
 // ---- commands that block
 
 TEST_F(Borrower, does_not_block_while_all_connections_are_in_use) {
-    {
-        transport other{access};
-        other.keep_apart(100ms);
-        other.execute(ping, in(1s), ec);
-        lock.block(wait_for_call, in(1s), {}, ec);
-        EXPECT_EQ(ec, errc::unreachable);
-        EXPECT_EQ(lock.last_error(), "all 2 connections are in use");
-        EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(lock.await(wait_for_call, in(1s), ec).is_nil()); }), 20ms);
-        EXPECT_FALSE(ec);
-    }
+    auto taken = access->here().take({}, {});
+    lock.block(wait_for_call, in(1s), {}, ec);
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_EQ(lock.last_error(), "all 2 connections are in use");
+    EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(lock.await(wait_for_call, in(1s), ec).is_nil()); }), 20ms);
+    EXPECT_FALSE(ec);
+    access->here().give_back(std::move(taken));
     EXPECT_EQ(lock.await(wait_for_call, in(1s), ec), reply::status("OK"));
-    EXPECT_EQ(there.streams, 1) << "the other lock has given its connection back";
+    EXPECT_EQ(there.streams, 1);
 }
 
 TEST_F(Borrower, keeps_the_connection_of_a_blocking_command_unless_the_reply_is_an_error) {
@@ -617,24 +540,9 @@ TEST_F(Borrower, the_master_may_have_moved_while_there_was_no_connection) {
     EXPECT_FALSE(moving.has_moved());
 }
 
-TEST_F(Borrower, doubt_only_closes_a_connection_of_its_own_to_a_master_that_moves) {
-    for (const bool moves : {false, true}) {
-        for (const bool is_apart : {false, true}) {
-            transport each{moves ? through_sentinels() : access};
-            if (is_apart) {
-                each.keep_apart(100ms);
-            }
-            each.execute(ping, in(1s), ec);
-            each.doubt_master();
-            EXPECT_EQ(each.is_open(), !(moves && is_apart));
-        }
-    }
-}
-
 // ---- forks
 
 TEST_F(Borrower, a_forked_child_uses_neither_the_replies_nor_the_connection_of_its_parent) {
-    lock.keep_apart(100ms);
     lock.send(ping, in(1s), ec);
     const auto child = [&] {
         lock.receive(in(1s), ec);
@@ -647,27 +555,13 @@ TEST_F(Borrower, a_forked_child_uses_neither_the_replies_nor_the_connection_of_i
     EXPECT_EQ(test::in_a_fork(child), 0);
 }
 
-TEST_F(Borrower, its_destructor_reads_nothing_in_a_forked_child) {
-    auto parents = std::make_unique<transport>(access);
-    parents->keep_apart(100ms);
-    parents->send(ping, in(1s), ec);
-    const auto child = [&] {
-        there.receives = 0;
-        parents.reset();
-        return there.receives;
-    };
-    EXPECT_EQ(test::in_a_fork(child), 0);
-}
-
-TEST_F(Borrower, a_lock_with_its_own_connection_sends_the_releases_that_others_have_left) {
-    transport other{access};
-    other.keep_apart(100ms);
-    other.execute(ping, in(1s), ec);
-    there.is_down = true;
-    lock.entrust(std::array<std::string_view, 2>{"DEL", "left"}, in(1s), ec);
-    there.is_down = false;
-    other.execute(ping, in(1s), ec);
-    EXPECT_TRUE(there.has_heard({"DEL", "left"}));
+TEST_F(Borrower, closes_its_idle_connections_to_make_room_for_a_release) {
+    lock.await(wait_for_call, in(1s), ec);
+    there.client_answers["INFO"] = "-ERR max number of clients reached\r\n";
+    lock.entrust(ping, in(1s), ec);
+    waiting_clock::time += 100ms;
+    EXPECT_FALSE(lock.settle_releases(in(1s)));
+    EXPECT_EQ(there.closes, there.streams);
 }
 
 TEST_F(Borrower, closes_its_idle_connections_if_the_server_has_no_room_for_the_shared_one) {
@@ -675,7 +569,7 @@ TEST_F(Borrower, closes_its_idle_connections_if_the_server_has_no_room_for_the_s
     lock.await(wait_for_call, in(1s), trouble);
     there.client_answers["INFO"] = "-ERR max number of clients reached\r\n";
     EXPECT_TRUE(lock.execute(ping, in(1s), trouble).is_error());
-    EXPECT_FALSE(access->here().take({}, {})->is_open());
+    EXPECT_EQ(there.closes, there.streams);
 }
 
 TEST_F(Borrower, logs_in_again_before_it_takes_a_lock_if_the_server_was_busy_but_not_in_a_loop) {

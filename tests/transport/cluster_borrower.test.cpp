@@ -115,15 +115,6 @@ TEST_F(ClusterBorrower, asks_a_replica_if_the_only_master_has_failed) {
     EXPECT_EQ(shared.execute(del, no_deadline, ec), reply::integer(1));
 }
 
-TEST_F(ClusterBorrower, a_kept_release_does_not_overtake_a_command_on_the_locks_own_connection) {
-    lock.keep_apart(100ms);
-    ASSERT_TRUE(is_served());
-    servers[0].answer = [](const test::resp::argv&) { return ""; };
-    lock.entrust(del, test::waiting_clock::now(), ec);
-    EXPECT_EQ(servers[0].client_commands["KILL"], 1);
-    EXPECT_EQ(std::ranges::count(servers[0].heard, test::resp::argv{"DEL", "k"}), 3) << "a copy follows at once";
-}
-
 TEST_F(ClusterBorrower, does_not_keep_asking_a_node_whose_map_is_out_of_date) {
     master = 4;
     servers[0].answer = [old_map = servers[0].answer({"CLUSTER"})](const test::resp::argv&) { return old_map; };

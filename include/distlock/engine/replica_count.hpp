@@ -19,9 +19,11 @@
 
 namespace distlock::detail {
 
-/// Counts the replicas that have a grant. WAIT only counts for what its own stream has written
-/// (https://redis.io/docs/latest/commands/wait/), so it is sent right after the grant: a command that is sent while replies are
-/// outstanding uses their stream.
+/// Counts the replicas that have a grant. WAIT only counts for what its own stream has written (https://redis.io/docs/latest/commands/wait/), and
+/// it blocks that stream. So it is sent in one of two ways:
+/// - Our own connections are shared by all threads. After the grant, they extend the lease over an extra stream, and send WAIT behind that. A
+///   replica gets the master's writes in order, so one that has the extension has the grant too.
+/// - Over any other transport, WAIT follows each attempt: a command that is sent while replies are outstanding uses their stream.
 template <connection Conn, clock_source Clock>
 class replica_count {
 public:
@@ -34,6 +36,7 @@ public:
         , options_{options} {}
 
     bool wanted() const noexcept { return is_possible && options_.replicas > 0; }
+    bool follows_attempt() const noexcept { return !exchange<Conn>::waits_aside && wanted(); }
 
     /// How long WAIT may delay the commands that are sent after it.
     lease_clock::duration longest() const noexcept {
@@ -46,26 +49,28 @@ public:
     void ask(time_point deadline) {
         if constexpr (is_possible) {
             protocol::command question;
-            question.add("WAIT").add(options_.replicas).add(options_.replica_timeout.count());
+            write(question);
             std::error_code ec;
             const auto ticket = server_.post(question, deadline, ec);
             ticket_ = ec ? std::nullopt : std::optional{ticket};
         }
     }
 
-    /// Returns the reply to WAIT, or nil if there is none. Blocks for up to `replica_timeout` and a little more. The last reply before it has to be
-    /// the grant. If that came over another stream, WAIT may have asked another server, and does not count.
-    reply collect() {
-        std::error_code ec = errc::unreachable;
-        reply answer;
-        if constexpr (is_possible) {
-            if (const auto ticket = std::exchange(ticket_, std::nullopt)) {
-                const auto of_grant = server_.last_stream();
-                answer = server_.collect(*ticket, Clock::now() + longest(), ec);
-                ec = server_.last_stream() != of_grant ? errc::unknown_outcome : ec;
-            }
+    /// Called after a grant. Returns the reply to WAIT, an error reply, or nil if the replicas cannot have the grant. Blocks for up to
+    /// `replica_timeout` and a little more, even beyond the deadline. Sets `ec` if an extra stream has failed, so that a new one is worth a try.
+    reply collect(protocol::command& extension, time_point deadline, std::error_code& ec) {
+        if constexpr (exchange<Conn>::waits_aside) {
+            protocol::command question;
+            write(question);
+            extension.send_whole_text(); // there is no time to repeat it
+            const auto enough = Clock::now() + shortest_exchange + 2 * server_.latest_answer() + longest();
+            reply answer;
+            const auto extended =
+                server_.execute_and_wait(extension, question, longest(), answer, std::max(deadline, enough), ec);
+            return extended.is_integer(1) ? answer : extended.is_error() ? extended : reply{};
+        } else {
+            return collect_posted();
         }
-        return ec ? reply{} : answer;
     }
     /// Returns the number of replicas in that reply, but not more than were asked for.
     int count(const reply& answer) const noexcept {
@@ -78,11 +83,26 @@ public:
         if constexpr (exchange<Conn>::counted) {
             ticket_.reset();
         } else if (ticket_) {
-            collect();
+            collect_posted();
         }
     }
 
 private:
+    void write(protocol::command& out) const {
+        out.add("WAIT").add(options_.replicas).add(options_.replica_timeout.count());
+    }
+
+    reply collect_posted() {
+        std::error_code ec = errc::unreachable;
+        reply answer;
+        if constexpr (is_possible) {
+            if (const auto ticket = std::exchange(ticket_, std::nullopt)) {
+                answer = server_.collect(*ticket, Clock::now() + longest(), ec);
+            }
+        }
+        return ec ? reply{} : answer;
+    }
+
     exchange<Conn>& server_;
     const lock_options& options_;
     std::optional<std::uint64_t> ticket_;

@@ -15,11 +15,9 @@
 #include "distlock/transport/connections.hpp"
 #include "distlock/transport/conversation.hpp"
 #include "distlock/transport/question.hpp"
-#include "distlock/transport/resp.hpp"
 #include "distlock/transport/stream.hpp"
 
 #include <algorithm>
-#include <array>
 #include <chrono>
 #include <concepts>
 #include <cstddef>
@@ -53,18 +51,7 @@ public:
         : of_{std::move(of)} {}
     borrower(const borrower&) = delete;
     borrower& operator=(const borrower&) = delete;
-    ~borrower() {
-        if (generation_ != fork_generation()) {
-            static_cast<void>(own_.release()); // belongs to the parent process
-            return;
-        }
-        if (is_apart_) {
-            leave_releases();
-        }
-        if (own_) {
-            here().give_back(std::move(own_));
-        }
-    }
+    ~borrower() = default;
 
     reply execute(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         return finish(ask(argv, deadline), deadline, ec);
@@ -100,6 +87,36 @@ public:
         return {};
     }
 
+    /// Sends `change` and then `blocking`, which may block at the server for `longest` (WAIT), over one stream. That is an extra connection if one is
+    /// free and open within 100 ms. Returns the reply to `change`, which should be 1, and puts the other into `answer`.
+    reply execute_and_wait(std::span<const std::string_view> change, std::span<const std::string_view> blocking,
+                           lease_clock::duration longest, reply& answer, time_point deadline, std::error_code& ec) {
+        const auto first = write(change, command_timeout());
+        const auto second = write(blocking, command_timeout() + longest);
+        auto extra = here().take({}, {});
+        if (extra && !extra->opens_by(std::min(deadline, Clock::now() + shortest_exchange))) {
+            here().give_back(std::move(extra)); // the next caller goes on connecting
+        }
+        auto& over = extra ? *extra : common();
+        over.ask(first, deadline);
+        over.ask(second, deadline);
+        auto changed = finish_over(over, first, deadline, ec);
+        if (ec) {
+            over.give_up(*second);
+            here().close_idle(); // what has broken one idle connection has probably broken them all
+        } else if (answer = finish_over(over, second, deadline, ec); !ec && first->stream != second->stream) {
+            ec = errc::unknown_outcome;
+            reason_ = "the connection broke between the two commands";
+        }
+        if (extra) {
+            if (ec || !changed.is_integer(1)) { // it may lead to another server than the shared one does
+                extra->drop(conversation<Clock>::any_stream);
+            }
+            here().give_back(std::move(extra));
+        }
+        return changed;
+    }
+
     // ---- to send now, and read the reply later
 
     void send(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
@@ -112,8 +129,8 @@ public:
         ec.clear();
         auto asked = ask(argv, deadline);
         if (!until_stop(deadline, stop(), {},
-                        [&](time_point until) { return line().wait_until_sent(*asked, bell_, until); })) {
-            line().give_up(*asked);
+                        [&](time_point until) { return common().wait_until_sent(*asked, bell_, until); })) {
+            common().give_up(*asked);
         }
         if (asked->is_settled() && asked->stream == 0) {
             if (const auto refusal = take_answer(asked, ec);
@@ -128,23 +145,13 @@ public:
     /// The same without waiting for a connection.
     handle ask(std::span<const std::string_view> argv, time_point until = {}) {
         auto asked = write(argv, command_timeout());
-        move_apart();
         // Sending to a full socket does not notice a stop. The wait for the reply does, and sends the rest.
-        queue(asked, stop().stop_possible() ? std::min(until, Clock::now() + shortest_exchange) : until);
+        common().ask(asked, stop().stop_possible() ? std::min(until, Clock::now() + shortest_exchange) : until);
         return asked;
     }
     reply finish(const handle& asked, time_point deadline, std::error_code& ec) {
-        auto& over = line();
-        // Even after a stop, wait for as long as an answer usually takes: the caller wants to know that nothing is left on the server.
-        const auto usual = 2 * waiting().latest_answer.load();
-        is_unanswered_ = !wait(over, *asked, deadline, stop(), usual);
-        if (is_unanswered_) {
-            over.give_up(*asked);
-        }
-        auto answer = take_answer(asked, ec);
-        if (asked == last_shared_ && !ec) {
-            last_shared_.reset();
-        }
+        auto& over = common();
+        auto answer = finish_over(over, asked, deadline, ec);
         if (asked->is_settled() && asked->stream != 0 && std::exchange(stream_, asked->stream) != asked->stream) {
             address_ = over.address();
         }
@@ -153,18 +160,8 @@ public:
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         auto asked = write(argv, command_timeout());
         asked->is_release = true;
-        if (is_apart_) {
-            released_at_ = Clock::now();
-        }
-        queue(asked, deadline);
-        line().wait_until_sent(*asked, bell_, deadline);
-        if (own_ && (is_unanswered_ || !own_->is_open())) {
-            cut_off_own();
-            share(*asked);
-            ec = errc::unknown_outcome; // its reply may only show what the copy did
-            reason_ = own_->last_error();
-            return;
-        }
+        common().ask(asked, deadline);
+        common().wait_until_sent(*asked, bell_, deadline);
         ec.clear();
         post(std::move(asked));
     }
@@ -182,7 +179,7 @@ public:
     /// The same without waiting: returns nullopt if the reply has not arrived.
     std::optional<reply> try_receive(std::error_code& ec) {
         ec.clear();
-        auto& over = line();
+        auto& over = common();
         if (!posted_.empty() && !posted_.front()->is_settled()) {
             over.go_on();
         }
@@ -191,13 +188,18 @@ public:
     std::uint64_t sent() const noexcept { return sent_; }
     std::uint64_t received() const noexcept { return sent_ - posted_.size(); }
     /// Tries until `until` to send the releases that no thread waits for any more. Returns false if a command older than 50 ms is still unanswered.
-    bool settle_releases(time_point until) { return line().finish(until); }
+    bool settle_releases(time_point until) {
+        const bool are_settled = common().finish(until);
+        if (!are_settled) {
+            make_room_after(common().last_error());
+        }
+        return are_settled;
+    }
 
     // ---- to ask several servers at once
 
     readiness ready(time_point until) {
-        move_apart();
-        auto& over = line();
+        auto& over = common();
         const auto is = over.ready(until);
         if (is != readiness::now) {
             reason_ = over.last_error();
@@ -205,7 +207,7 @@ public:
         return is;
     }
     /// Connects, sends and reads as far as that is possible without waiting.
-    void go_on() { line().go_on(); }
+    void go_on() { common().go_on(); }
     /// Waits until ready() or try_receive() of one of them may make progress, or until `until`, but never longer than 5 ms.
     template <std::derived_from<borrower> Own>
     static void wait_any(std::span<Own* const> which, time_point until) {
@@ -218,7 +220,7 @@ public:
         std::vector<stream*> watched;
         std::vector<bool> leads;
         for (borrower* const each : which) {
-            auto* const its = each->line().take_lead(each->next_posted(), first.bell_);
+            auto* const its = each->common().take_lead(each->next_posted(), first.bell_);
             leads.push_back(its != nullptr);
             if (its != nullptr) {
                 watched.push_back(its);
@@ -233,29 +235,21 @@ public:
         }
         for (std::size_t i = 0; i < which.size(); ++i) {
             borrower& each = *which[i];
-            each.line().give_lead_back(each.next_posted(), leads[i]);
+            each.common().give_lead_back(each.next_posted(), leads[i]);
         }
     }
 
     /// The threads that wait for locks of this server.
     crowds<Clock>& waiting() { return here().waiting; }
 
-    /// The number of the connection that brought the last reply.
-    std::uint64_t last_stream() const noexcept { return stream_; }
-    /// Closes that connection, unless it has been closed already.
-    void drop() { line().drop(stream_); }
-    /// Asks the sentinels again before the next command, if this lock has a connection of its own.
-    void doubt_master() {
-        if (own_ && of_->to.moves()) {
-            own_->drop(conversation<Clock>::any_stream);
-        }
-    }
+    /// Closes the connection that brought the last reply, unless it has been closed already.
+    void drop() { common().drop(stream_); }
     /// See exchange. Asks the sentinels.
     /// @{
     bool may_move() const noexcept { return of_->to.moves(); }
     bool has_moved() {
-        const auto found = line().next_stream(Clock::now() + command_timeout());
-        return std::exchange(expected_stream_, found) != found || !line().is_open();
+        const auto found = common().next_stream(Clock::now() + command_timeout());
+        return std::exchange(expected_stream_, found) != found || !common().is_open();
     }
     /// @}
     std::string_view address() const noexcept { return address_.empty() ? of_->to.address() : address_; }
@@ -267,35 +261,10 @@ public:
 
     /// Sends ASKING in front of the next command, because the cluster is moving its slot to this server (ASK).
     void ask_before_next() noexcept { is_asking_ = true; }
-    bool is_open() {
-        move_apart();
-        return line().is_open();
-    }
-
-    /// Uses a connection of its own from now on, if one is free: some commands (WAIT) block a connection for up to `longest`, and with it every
-    /// command behind them.
-    void keep_apart(lease_clock::duration longest) {
-        is_apart_ = true;
-        patience_ = longest;
-    }
-    /// Has the server close that connection, so that a release over the shared one cannot overtake an unanswered command. (A Unix socket delays
-    /// nothing, and its address would not tell us from a later client with our ID.)
-    void cut_off_own() {
-        if (own_ && of_->to.server().path.empty()) {
-            if (const auto its = own_->retire(); its.is_known()) {
-                const std::array<std::string_view, 6> kill{"CLIENT", "KILL", "ID", its.id, "ADDR", its.address};
-                // It has to outlast an outage, as a release does. But if it is refused, it must not be repeated, so the reply that counts is another.
-                auto order = write(kill, command_timeout());
-                append_command(order->octets, std::array<std::string_view, 3>{"EVAL", "return 1", "0"});
-                ++order->replies;
-                order->is_release = true;
-                here().common.ask(std::move(order), {});
-            }
-        }
-    }
+    bool is_open() { return common().is_open(); }
 
 private:
-    lease_clock::duration command_timeout() const noexcept { return of_->to.options().command_timeout + patience_; }
+    lease_clock::duration command_timeout() const noexcept { return of_->to.options().command_timeout; }
 
     /// The connections of this process. A forked child first forgets what belongs to its parent.
     connections<Clock>& here() {
@@ -303,64 +272,11 @@ private:
             bell_ = std::make_shared<sleeper<Clock>>();
             posted_.clear(); // the parent has sent these
             spare_.clear();
-            last_shared_.reset();
-            static_cast<void>(own_.release());
             generation_ = fork_generation();
         }
         return of_->here();
     }
-    conversation<Clock>& line() {
-        auto& all = here();
-        return own_ ? *own_ : all.common;
-    }
-    /// Takes a connection of its own if it wants one, but not while the next command may depend on one that went over the shared connection: WAIT
-    /// has to follow its write, and so has the release that undoes a command without a reply.
-    void move_apart() {
-        auto& all = here();
-        if (is_apart_ && !own_ && (!last_shared_ || is_confirmed_release(last_shared_)) &&
-            std::ranges::all_of(posted_, is_confirmed_release)) {
-            own_ = all.take({}, {});
-        }
-    }
-    void queue(const handle& asked, time_point until) {
-        last_shared_ = is_apart_ && !own_ ? asked : nullptr;
-        if (own_) {
-            here().common.go_on(); // it may hold releases, and have no other user
-        }
-        line().ask(asked, until);
-    }
-    static bool is_confirmed_release(const handle& asked) noexcept {
-        return asked->is_release && asked->is_settled() && !asked->ec && !asked->answer.is_error();
-    }
-
-    /// Gives a copy of a release to the shared connection, where a watchdog or any thread's next command sends it: our own may not be used again.
-    /// The original stays, behind the commands that it may have to undo.
-    void share(const question<Clock>& release) {
-        auto copy = std::make_shared<question<Clock>>();
-        copy->write({}, release.patience);
-        copy->octets = release.octets;
-        copy->replies = release.replies;
-        copy->is_release = true;
-        here().common.ask(std::move(copy), {});
-    }
-    /// Waits a moment for the replies to releases, because the next lock object may get another connection and overtake them.
-    ///
-    /// Shares the releases that the server has not confirmed. One that is merely under way is only shared if the copy can be sent at once: otherwise
-    /// copies would pile up in a program that never uses the shared connection.
-    void leave_releases() noexcept {
-        try {
-            for (const auto& each : posted_) {
-                if (each->is_release && !each->is_settled() && line().is_open()) {
-                    line().wait(*each, bell_, released_at_ + longest_farewell);
-                }
-                if (own_ && each->is_release && !is_confirmed_release(each) &&
-                    (each->is_settled() || !own_->is_open() || here().common.is_open())) {
-                    share(*each);
-                }
-            }
-        } catch (...) { // out of memory, or thrown by a stream that the user has written
-        }
-    }
+    conversation<Clock>& common() { return here().common; }
 
     handle write(std::span<const std::string_view> argv, lease_clock::duration patience) {
         here();
@@ -382,14 +298,21 @@ private:
     }
     question<Clock>* next_posted() const noexcept { return posted_.empty() ? nullptr : posted_.front().get(); }
 
+    /// Closes our idle connections if the server has no room for the one that we need.
+    void make_room_after(std::string_view refusal) {
+        if (protocol::is_full(refusal)) {
+            here().close_idle();
+        }
+    }
+
     reply take_answer(const handle& asked, std::error_code& ec) {
         reply answer;
         if (asked->is_settled()) {
             answer = std::move(asked->answer);
             ec = asked->ec;
             reason_ = asked->reason ? *asked->reason : std::string{};
-            if (answer.is_error() && protocol::is_full(answer.text())) {
-                here().close_idle(); // to make room for the connection that we need
+            if (answer.is_error()) {
+                make_room_after(answer.text());
             }
         } else {
             ec = errc::unknown_outcome;
@@ -425,6 +348,13 @@ private:
     bool wait(conversation<Clock>& over, question<Clock>& asked, time_point deadline, const std::stop_token& stop,
               lease_clock::duration deafness = {}) {
         return until_stop(deadline, stop, deafness, [&](time_point until) { return over.wait(asked, bell_, until); });
+    }
+    reply finish_over(conversation<Clock>& over, const handle& asked, time_point deadline, std::error_code& ec) {
+        // Even after a stop, wait for as long as an answer usually takes: the caller wants to know that nothing is left on the server.
+        if (!wait(over, *asked, deadline, stop(), 2 * waiting().latest_answer.load())) {
+            over.give_up(*asked);
+        }
+        return take_answer(asked, ec);
     }
     reply block_over(std::unique_ptr<conversation<Clock>> over, std::span<const std::string_view> argv,
                      time_point deadline, const std::stop_token& stop, std::error_code& ec) {
@@ -464,15 +394,14 @@ private:
             return false;
         }
         std::error_code ec;
-        auto& common = here().common;
         const auto tell = [&](std::initializer_list<std::string_view> argv) {
             auto asked = write({argv.begin(), argv.size()}, command_timeout());
-            common.ask(asked, until);
+            common().ask(asked, until);
             return asked;
         };
         const auto answer_to = [&](const handle& asked) {
-            common.wait(*asked, bell_, until);
-            common.give_up(*asked);
+            common().wait(*asked, bell_, until);
+            common().give_up(*asked);
             return take_answer(asked, ec);
         };
         const auto listing = tell({"CLIENT", "LIST", "ID", who.id});
@@ -486,17 +415,11 @@ private:
 
     const access of_;
     std::uint64_t generation_ = fork_generation(); // of the process that has used this object last
-    bool is_apart_ = false;
     bool is_asking_ = false;
-    bool is_unanswered_ = false; // the last reply did not come in time, so the connection may be dead
     const std::stop_token* stop_ = nullptr;
-    lease_clock::duration patience_{0}; // added to the command time-out
-    std::unique_ptr<conversation<Clock>> own_;
     typename conversation<Clock>::bell bell_ = std::make_shared<sleeper<Clock>>();
     std::vector<handle> posted_; // sent, but their replies have not been received
     std::vector<handle> spare_;  // to be used again
-    handle last_shared_; // the last command, if it had to share a connection and its reply has not been received
-    time_point released_at_{};
     std::uint64_t sent_ = 0;
     std::uint64_t stream_ = 0;          // that brought the last reply
     std::uint64_t expected_stream_ = 1; // at the last call of has_moved()

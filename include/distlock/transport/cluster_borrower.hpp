@@ -36,6 +36,9 @@ public:
     using time_point = lease_clock::time_point;
     using nodes = per_process<cluster_nodes<Clock>>;
 
+    /// See exchange.
+    static constexpr bool waits_for_releases = true;
+
     explicit cluster_borrower(std::shared_ptr<nodes> of) noexcept
         : of_{std::move(of)} {}
 
@@ -55,6 +58,13 @@ public:
                 std::error_code& ec) {
         return follow(argv, deadline, stop, ec,
                       [&](server& to, time_point) { return to.block(argv, deadline, stop, ec); });
+    }
+
+    reply execute_and_wait(std::span<const std::string_view> change, std::span<const std::string_view> blocking,
+                           lease_clock::duration longest, reply& answer, time_point deadline, std::error_code& ec) {
+        return follow(change, deadline, obeyed(), ec, [&](server& to, time_point) {
+            return to.execute_and_wait(change, blocking, longest, answer, deadline, ec);
+        });
     }
 
     /// If the server redirects the command, receive() follows the redirection.
@@ -90,15 +100,8 @@ public:
         const auto enough = std::min(until, Clock::now() + here().longest_search() + moment);
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
-        const bool cuts_off = trouble && last_ != nullptr && longest_ > longest_.zero();
-        if (cuts_off) {
-            at(*last_).cut_off_own();
-        }
         if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
             here().keep(argv, last_slot_);
-        }
-        if (cuts_off) { // the original goes down with that connection
-            here().see_to_releases();
         }
         posted_.push_back({.answer = std::move(answer), .ec = trouble});
         ++sent_;
@@ -155,8 +158,6 @@ public:
     /// See borrower.
     crowds<Clock>& waiting() { return here().waiting; }
 
-    /// See borrower.
-    std::uint64_t last_stream() { return last_ != nullptr ? at(*last_).last_stream() : 0; }
     /// Ends the stream to the node that was asked last; the next command asks for the slot map.
     void drop() {
         if (last_ != nullptr) {
@@ -176,8 +177,6 @@ public:
             to->obey(stop);
         }
     }
-    /// See borrower.
-    void keep_apart(lease_clock::duration longest) noexcept { longest_ = longest; }
 
 private:
     using server = borrower<Clock>;
@@ -238,9 +237,6 @@ private:
         }
         auto made = std::make_unique<server>(which.to);
         made->obey(stop_);
-        if (longest_ > lease_clock::duration::zero()) {
-            made->keep_apart(longest_);
-        }
         return *servers_.emplace_back(&which, std::move(made)).second;
     }
 
@@ -339,7 +335,6 @@ private:
     std::uint64_t sent_ = 0;
     std::uint16_t last_slot_ = 0;
     const node* last_ = nullptr;
-    lease_clock::duration longest_{0};
     const std::stop_token* stop_ = nullptr;
     std::string address_ = "the cluster";
     std::string reason_;

@@ -8,8 +8,10 @@
 #include "distlock/transport/session.hpp"
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <cstddef>
+#include <cstdint>
 #include <memory>
 #include <mutex>
 #include <stop_token>
@@ -35,6 +37,10 @@ public:
     /// Takes one of the other connections. Returns nullptr if all are in use until `until`, or until a stop is requested.
     std::unique_ptr<conversation<Clock>> take(time_point until, const std::stop_token& stop) {
         constexpr std::chrono::milliseconds deafness{50};
+        // What has broken the shared connection has probably broken the idle ones too, or they still lead to the old master.
+        if (const auto streams = common.streams(); common_streams_.exchange(streams) != streams) {
+            close_idle();
+        }
         const std::lock_guard guard{monitor_};
         while (idle_.empty() && made_ + 1 >= to_.options().connections) {
             const auto now = Clock::now();
@@ -81,6 +87,7 @@ private:
     typename Clock::monitor monitor_;
     std::vector<std::unique_ptr<conversation<Clock>>> idle_;
     std::size_t made_ = 0;
+    std::atomic<std::uint64_t> common_streams_{0}; // at the last call of take()
 };
 
 /// A server, and the connections that this process has to it. Locks share it, so it is destroyed with the last of them.
