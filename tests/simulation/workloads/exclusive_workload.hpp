@@ -50,7 +50,8 @@ public:
         : me_{me}
         , site_{to}
         , books_{to.books()}
-        , lock_{&lock} {}
+        , lock_{&lock}
+        , late_{std::chrono::seconds{me.where().drawn().waits_for_replica ? 1 : 0}} {}
     virtual ~exclusive_life() = default;
     exclusive_life(const exclusive_life&) = delete;
     exclusive_life& operator=(const exclusive_life&) = delete;
@@ -242,7 +243,7 @@ protected:
     ledger& books_;
     Lock* lock_;
     std::int64_t call_begun_ = 0;
-    std::chrono::nanoseconds late_{0}; // added to the time by which a wait may outlast its deadline
+    std::chrono::nanoseconds late_; // added to the time by which a wait may outlast its deadline
 };
 
 /// A client that claims to own the lock owns it on the server too, so at most one does. The exception is what a client cannot know: that

@@ -42,12 +42,20 @@ result run_redis_lock(const parameters& chosen, bool tells) {
     if constexpr (has_several_nodes<Wire>) {
         drawn.with_moves();
     }
+    // This replica keeps up, so that a free lock still has to be granted soon. (run_replicated_lock.cpp has one that lags.)
+    if (pipelined_connection<Wire> && drawn.ttl >= 100 * parameters::ms && chance{drawn.seed, "replica"}.happens(0.3)) {
+        drawn.waits_for_replica = true;
+        drawn.longest_lag = 3 * parameters::ms;
+    }
     world where{drawn, tells};
     ledger books{where, "lock", drawn.ttl};
     site to{where, books};
     const auto nodes = nodes_before<Wire>(where, to);
     using namespace std::chrono_literals;
-    const lock_options options{.ttl = std::chrono::milliseconds{drawn.ttl / parameters::ms}, .give_up_after = 3s};
+    const lock_options options{.ttl = std::chrono::milliseconds{drawn.ttl / parameters::ms},
+                               .replicas = drawn.waits_for_replica ? 1 : 0,
+                               .replica_timeout = 50ms,
+                               .give_up_after = 3s};
     chance dice{drawn.seed, "policy"};
     const drawn_policy policy{dice.between(0, 4)};
     const bool has_many_handles = pipelined_connection<Wire> && dice.happens(0.5);

@@ -18,16 +18,14 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// Lives like those of the exclusive lock, except that each wait may also include waiting for the replica.
+/// Lives like those of the exclusive lock, which also check that the replica knew of each grant.
 template <class Lock>
 class replicated_life final : public exclusive_life<Lock> {
 public:
     /// `lost`: the token that the replica did not know of when it last took over.
     replicated_life(client& me, site& to, Lock& lock, const std::string& lost)
         : exclusive_life<Lock>{me, to, lock}
-        , lost_{lost} {
-        this->late_ = 1s;
-    }
+        , lost_{lost} {}
 
 protected:
     bool hold() override {
@@ -45,6 +43,7 @@ private:
 result run_replicated_lock(const parameters& chosen, bool tells) {
     auto drawn = chosen;
     chance dice{drawn.seed, "replicas"};
+    drawn.waits_for_replica = true;
     drawn.failovers = dice.between(1, 4);
     drawn.wipes = drawn.evictions = drawn.steps = 0; // these lose even what a replica has
     drawn.extends = false;                           // extensions do not wait for the replica

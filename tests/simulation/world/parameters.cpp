@@ -87,8 +87,9 @@ std::string parameters::describe() const {
     std::ostringstream out;
     out << "seed " << seed << ": " << clients << " clients, ttl " << ttl / ms << " ms, time-out "
         << command_timeout / ms << " ms, holds to " << longest_hold / ms << " ms" << (extends ? ", extends" : "")
-        << (pipelined ? ", pipelined" : "") << (kills_old_connections ? ", ends old connections" : "") << ", trips "
-        << shortest_trip / us << " to " << longest_trip / us << " us";
+        << (pipelined ? ", pipelined" : "") << (waits_for_replica ? ", waits for the replica" : "")
+        << (kills_old_connections ? ", ends old connections" : "") << ", trips " << shortest_trip / us << " to "
+        << longest_trip / us << " us";
     const auto say = [&](const char* what, double much) {
         if (much != 0) {
             out << ", " << what << ' ' << much;

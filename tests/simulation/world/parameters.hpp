@@ -52,6 +52,7 @@ struct parameters {
     std::int64_t crashes, wipes, failovers, steps, script_flushes, evictions, refusals;
     std::int64_t moves = 0; // to another node, if there are several
     std::int64_t longest_step, longest_downtime, longest_lag;
+    bool waits_for_replica = false; ///< there is one even without failovers, and each grant has to reach it
 
     /// In some runs, stops new faults early, so that a workload can check how soon the lock is acquired again.
     parameters& with_peace_at_times();

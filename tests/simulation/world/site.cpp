@@ -27,7 +27,7 @@ site::site(world& where, ledger& books, int number, std::int64_t ahead_us)
     schedule(drawn.script_flushes, "flushes", &site::flush);
     schedule(drawn.evictions, "evictions", &site::evict_lock);
     schedule(drawn.refusals, "refusals", &site::refuse);
-    if (drawn.failovers > 0) {
+    if (drawn.failovers > 0 || drawn.waits_for_replica) {
         replica_ = std::make_unique<server>();
         replica_->follow(*primary_);
         schedule(drawn.failovers, "failovers", &site::fail_over);
