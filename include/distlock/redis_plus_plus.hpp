@@ -12,7 +12,6 @@
 
 #include <sw/redis++/redis++.h>
 
-#include <cstdint>
 #include <exception>
 #include <optional>
 #include <span>
@@ -48,9 +47,9 @@ public:
 
     /// See connection.hpp. The call can end later than the deadline, by the time-outs of redis-plus-plus.
     reply execute(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
-        if (generation_ != detail::fork_generation()) {
+        if (!process_.is_current()) {
             drop(); // in a forked child this only closes the descriptor
-            generation_ = detail::fork_generation();
+            process_.renew();
         }
         ec = errc::unreachable;
         try {
@@ -106,7 +105,7 @@ private:
 
     sw::redis::Redis& redis_;
     std::optional<sw::redis::Redis> own_; // uses one connection, which it owns
-    std::uint64_t generation_ = detail::fork_generation();
+    detail::process_mark process_{};
     std::string reason_;
 };
 

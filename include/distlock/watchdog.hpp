@@ -14,7 +14,6 @@
 #include <atomic>
 #include <chrono>
 #include <concepts>
-#include <cstdint>
 #include <memory>
 #include <system_error>
 #include <utility>
@@ -61,7 +60,7 @@ public:
     /// Ends the thread. Does not wait for the answer to a renewal, unless the connection can only wait. No lock may use this watchdog any
     /// more.
     ~watchdog() {
-        if (auto* const mine = core_.load(); mine->generation == detail::fork_generation()) {
+        if (auto* const mine = core_.load(); mine->process.is_current()) {
             delete mine;
         } // else it is the parent's: its thread does not exist here, and its data may be half changed
     }
@@ -69,7 +68,7 @@ public:
     /// Returns what it has done so far. In a forked child, only what the child's own thread has done.
     counters count() const {
         auto* const mine = core_.load();
-        return mine->generation == detail::fork_generation() ? mine->rounds.counters() : counters{};
+        return mine->process.is_current() ? mine->rounds.counters() : counters{};
     }
 
     /// Used by the locks.
@@ -79,9 +78,7 @@ public:
     /// Used by the locks.
     bool is_on_event_loop() const noexcept override { return detail::is_event_loop<Clock>; }
     /// Used by the locks.
-    bool works_here() const noexcept override {
-        return has_another || core_.load()->generation == detail::fork_generation();
-    }
+    bool works_here() const noexcept override { return has_another || core_.load()->process.is_current(); }
     /// Used by the locks.
     const void* unshared() const noexcept override { return detail::unshared_by(core_.load()->conn); }
     /// Used by a renewer of your own that passes its leases to this watchdog.
@@ -107,7 +104,7 @@ private:
 
         std::unique_ptr<Conn> own;
         Conn& conn;
-        std::uint64_t generation = detail::fork_generation();
+        detail::process_mark process{};
         renewal_rounds<Conn, Clock> rounds{conn};
         typename Clock::thread thread = start();
 
@@ -152,19 +149,19 @@ private:
         void remove(bool forgets) {
             auto* const mine = with_.core_.load();
             // An inherited registration has its place in the parent's queue, even if the child has a queue of its own by now.
-            if (generation_ == detail::fork_generation() && mine->generation == generation_) {
+            if (process_.is_current() && mine->process.is_current()) {
                 mine->rounds.remove(renewal_, !mine->thread.is_current(), forgets);
             }
         }
 
         watchdog& with_;
         scheduled_renewal renewal_;
-        std::uint64_t generation_ = detail::fork_generation();
+        detail::process_mark process_{};
     };
 
     core& core_of_this_process() {
         auto* inherited = core_.load();
-        if (inherited->generation == detail::fork_generation()) {
+        if (inherited->process.is_current()) {
             return *inherited;
         }
         if constexpr (has_another) {

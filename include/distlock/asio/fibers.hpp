@@ -10,7 +10,6 @@
 #include <algorithm>
 #include <atomic>
 #include <chrono>
-#include <cstdint>
 #include <deque>
 #include <exception>
 #include <functional>
@@ -48,7 +47,7 @@ public:
     }
 
     /// True in a forked child, where none of the fibers continues.
-    bool is_parents() const noexcept { return generation_ != fork_generation(); }
+    bool is_parents() const noexcept { return !process_.is_current(); }
     /// True if the context is being destroyed, so that no thread runs it any more.
     bool is_over() const noexcept { return is_over_; }
     /// A token whose stop is requested when the context is being destroyed. Its callbacks run on a fiber.
@@ -256,7 +255,7 @@ private:
         end_.request_stop();
     }
 
-    const std::uint64_t generation_ = fork_generation();
+    const process_mark process_{};
     net::any_io_executor executor_;
     std::atomic<bool> has_turn_{false}; // a turn is running, or has been posted
     std::atomic<bool> is_over_{false};

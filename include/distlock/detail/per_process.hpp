@@ -4,7 +4,6 @@
 #include "distlock/detail/fork.hpp"
 
 #include <atomic>
-#include <cstdint>
 #include <functional>
 #include <memory>
 #include <utility>
@@ -51,10 +50,10 @@ private:
     struct entry {
         explicit entry(std::unique_ptr<T> made) noexcept
             : object{std::move(made)} {}
-        bool is_ours() const noexcept { return generation == fork_generation(); }
+        bool is_ours() const noexcept { return process.is_current(); }
 
         std::unique_ptr<T> object;
-        std::uint64_t generation = fork_generation();
+        process_mark process{};
     };
 
     maker make_;

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/clock.hpp"
 #include "distlock/detail/fork.hpp"
 #include "distlock/error.hpp"
 
 #include <atomic>
-#include <cstdint>
 #include <string>
 #include <string_view>
 #include <system_error>
@@ -22,9 +22,10 @@ public:
         call(sole_user& of, std::error_code& ec) noexcept
             : of_{of} {
             of.forget_parents_threads();
-            const void* who = nullptr;
-            is_outermost_ = of.who_.compare_exchange_strong(who, &this_thread, std::memory_order_acquire);
-            is_alone_ = is_outermost_ || who == &this_thread;
+            const auto me = lease_clock::this_thread();
+            auto who = nobody;
+            is_outermost_ = of.who_.compare_exchange_strong(who, me, std::memory_order_acquire);
+            is_alone_ = is_outermost_ || who == me;
             if (!is_alone_) {
                 refused_by = &of;
                 ec = errc::invalid_argument;
@@ -36,7 +37,7 @@ public:
         call& operator=(const call&) = delete;
         ~call() {
             if (is_outermost_) {
-                of_.who_.store(nullptr, std::memory_order_release);
+                of_.who_.store(nobody, std::memory_order_release);
             }
         }
         explicit operator bool() const noexcept { return is_alone_; }
@@ -52,18 +53,19 @@ public:
 
 private:
     static inline thread_local const sole_user* refused_by = nullptr;
-    static inline thread_local const char this_thread = 0; // its address tells threads apart
+    using thread_id = decltype(lease_clock::this_thread());
+    static constexpr thread_id nobody{};
 
     /// In a forked child, forgets a thread of the parent that was in the middle of a call: it does not exist here.
     void forget_parents_threads() noexcept {
-        if (const auto now = fork_generation(); generation_.load(std::memory_order_relaxed) != now) {
-            generation_ = now;
-            who_ = nullptr;
+        if (!process_.is_current()) {
+            process_.renew();
+            who_ = nobody;
         }
     }
 
-    std::atomic<const void*> who_{nullptr};
-    std::atomic<std::uint64_t> generation_{fork_generation()};
+    std::atomic<thread_id> who_{nobody};
+    process_mark process_;
 };
 
 } // namespace distlock::detail

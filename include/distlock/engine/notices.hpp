@@ -6,7 +6,6 @@
 #include "distlock/outcome.hpp"
 
 #include <atomic>
-#include <cstdint>
 #include <cstdio>
 #include <cstdlib>
 #include <stop_token>
@@ -66,14 +65,14 @@ private:
         visit(const visit&) = delete;
         visit& operator=(const visit&) = delete;
         ~visit() {
-            if (generation_ == fork_generation()) { // otherwise forget_everything() has reset the count
+            if (process_.is_current()) { // otherwise forget_everything() has reset the count
                 --count_;
             }
         }
 
     private:
         std::atomic<int>& count_;
-        std::uint64_t generation_ = fork_generation();
+        process_mark process_{};
     };
 
     std::string_view key_;

@@ -268,11 +268,11 @@ private:
 
     /// The connections of this process. A forked child first forgets what belongs to its parent.
     connections<Clock>& here() {
-        if (generation_ != fork_generation()) {
+        if (!process_.is_current()) {
             bell_ = std::make_shared<sleeper<Clock>>();
             posted_.clear(); // the parent has sent these
             spare_.clear();
-            generation_ = fork_generation();
+            process_.renew();
         }
         return of_->here();
     }
@@ -414,7 +414,7 @@ private:
     }
 
     const access of_;
-    std::uint64_t generation_ = fork_generation(); // of the process that has used this object last
+    process_mark process_{}; // the process that has used this object last
     bool is_asking_ = false;
     const std::stop_token* stop_ = nullptr;
     typename conversation<Clock>::bell bell_ = std::make_shared<sleeper<Clock>>();

@@ -11,7 +11,6 @@
 
 #include <algorithm>
 #include <chrono>
-#include <cstdint>
 #include <cstring>
 #include <memory>
 #include <string>
@@ -43,8 +42,8 @@ public:
         if (ask_system(host, AI_NUMERICHOST, found) == 0) {
             return found;
         }
-        if (generation_ != fork_generation()) { // the look-up thread only exists in the parent
-            generation_ = fork_generation();
+        if (!process_.is_current()) { // the look-up thread only exists in the parent
+            process_.renew();
             question_ = nullptr;
         }
         if (auto name = host.address(); name != name_) { // sentinels have named another master
@@ -149,7 +148,7 @@ private:
         return made;
     }
 
-    std::uint64_t generation_ = fork_generation();
+    process_mark process_{};
     std::string name_; // the host and port that the members below are about
     std::shared_ptr<question> question_;
     time_point takes_long_at_{};

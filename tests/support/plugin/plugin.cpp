@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: MIT
+//
+// A shared library that has its own copies of the headers' static variables, as a plugin has.
+#include <distlock/detail/per_process.hpp>
+#include <distlock/detail/sole_user.hpp>
+
+#include <system_error>
+
+extern "C" __attribute__((visibility("default"))) int value_in_plugin(distlock::detail::per_process<int>& of) {
+    return of.get();
+}
+
+extern "C" __attribute__((visibility("default"))) bool may_call_in_plugin(distlock::detail::sole_user& of) {
+    std::error_code ec;
+    return static_cast<bool>(distlock::detail::sole_user::call{of, ec});
+}
