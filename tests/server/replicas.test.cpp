@@ -228,6 +228,44 @@ TEST_F(Replicas, the_watchdog_repeats_a_release_that_was_lost) {
     EXPECT_TRUE(eventually([&] { return !primary_admin.exists("k"); }));
 }
 
+TEST(EmptyReplica, does_not_say_that_a_lease_has_expired) {
+    const redis_server server;
+    auto admin = server.connect_admin();
+    hiredis_connection redis{server.url_unix(), {.command_timeout = 5s}};
+    redis_lock plain{redis, "plain"};
+    redis_lock other{redis, "other", {.fenced = true, .min_hold = 20s}};
+    semaphore permit{redis, "permits", 2};
+    const std::scoped_lock all{plain, other, permit};
+    admin.command({"FLUSHALL"});
+    const redis_server master;
+    master.connect_admin().command({"CONFIG", "SET", "requirepass", "it never catches up"});
+    admin.command({"REPLICAOF", "127.0.0.1", std::to_string(master.port())});
+    const auto expect_refusals = [](auto& lock) {
+        std::error_code ec;
+        lock.extend(ec);
+        EXPECT_EQ(ec, errc::refused) << lock.key();
+        lock.release(ec);
+        EXPECT_EQ(ec, errc::refused) << lock.key();
+    };
+    expect_refusals(plain);
+    expect_refusals(other);
+    expect_refusals(permit);
+}
+
+TEST(StaleReplica, does_not_say_that_a_fenced_lock_is_busy) {
+    const redis_server server;
+    const redis_server master;
+    master.connect_admin().command({"CONFIG", "SET", "requirepass", "it never catches up"});
+    auto admin = server.connect_admin();
+    admin.set("k", "theirs", 60s);
+    admin.command({"REPLICAOF", "127.0.0.1", std::to_string(master.port())});
+    hiredis_connection redis{server.url_unix(), {.command_timeout = 5s}};
+    redis_lock lock{redis, "k", {.fenced = true}};
+    std::error_code ec;
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::refused);
+}
+
 TEST(ReplicaOptions, are_checked) {
     hiredis_connection redis{"redis://127.0.0.1:1"};
     EXPECT_THROW((redis_lock{redis, "k", {.replicas = -1}}), std::system_error);

@@ -40,6 +40,8 @@ local function look_at(i)
   lock = KEYS[i]
   held = pcall_('get', lock)
   holders, ours = held and alone or 0, held == token
+  -- A replica that has not caught up yet has to answer READONLY, and not that the lease has expired.
+  if not held and op ~= 'ask' then call('del', lock) end
   if type(held) == 'table' then
     -- Our zsets hold tokens, and expire. Any other key belongs to another program: leave it alone, and fail with the error of GET. A release
     -- goes on, because it may have more locks to free.
@@ -281,6 +283,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "3f85696721c4448c62986712eec6664d0ae8c2a7"};
+inline constexpr script line_script{line_text.text(), "c69d464947d7895dbb0e74aa183bd6cc2ffec3df"};
 
 } // namespace distlock::protocol

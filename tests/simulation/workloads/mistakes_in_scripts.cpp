@@ -55,7 +55,7 @@ const registered_mistakes all{
     {"does_not_leave",
      "fair_lock",
      {"try('zrem', line, me)\ntry('hdel', asked, me, try('exists', line) ~= 1 and 'seen' or me)", ""}},
-    {"released_by_anybody", "fair_lock", {"if held == me then", "if held and not shared then"}},
+    {"released_by_anybody", "fair_lock", {"if held == me or not held then", "if not shared then"}},
     {"handed_to_nobody", "fair_lock", {"return call('set', lock, who, 'PX', responds)", "return"}},
     // Several owners, and several keys.
     {"one_too_many", "shared_locks", {"holders >= limit or", "holders > limit or"}},
