@@ -232,6 +232,25 @@ TEST_F(Releaser, hands_its_debts_over_to_a_transport_that_takes_them) {
     EXPECT_FALSE(its.releaser.owing());
 }
 
+TEST_F(Releaser, a_paid_debt_is_entrusted_too_if_another_master_may_take_over) {
+    struct moving_pipeline : trusted_pipeline {
+        bool may_move() const noexcept { return moves; }
+        bool moves = false;
+    };
+    for (const bool moves : {false, true}) {
+        releaser_over<moving_pipeline> its;
+        its.redis.moves = moves;
+        its.redis.sends_at_once = true;
+        its.releaser.abandon(later);
+        its.redis.expect(del("t")).answers(yes());
+        if (moves) {
+            its.redis.expect(del("t")).answers(gone());
+        }
+        EXPECT_TRUE(its.releaser.pay_debts(deadline, text));
+        EXPECT_EQ(its.redis.sent(), its.redis.received());
+    }
+}
+
 TEST_F(Releaser, without_memory_for_a_debt_the_release_stays_unconfirmed) {
     if (!allocations_are_ours) {
         GTEST_SKIP() << "the sanitizer has its own operator new";

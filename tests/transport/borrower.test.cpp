@@ -264,10 +264,12 @@ TEST_F(BorrowerReplicas, are_asked_over_the_shared_connection_if_no_other_is_fre
     EXPECT_EQ(there.streams, 1);
 }
 
-TEST_F(BorrowerReplicas, are_asked_over_the_shared_connection_if_no_other_opens_in_100_ms) {
+TEST_F(BorrowerReplicas, are_asked_over_the_shared_connection_if_no_other_opens_in_time) {
     there.connecting = stream::progress::pending;
-    EXPECT_EQ(time_taken_by([&] { confirm(); }), 100ms);
+    EXPECT_EQ(time_taken_by([&] { confirm(100ms); }), 50ms) << "half of the caller's time";
     EXPECT_EQ(count, reply::integer(2));
+    lock.waiting().latest_answer = 50ms;
+    EXPECT_EQ(time_taken_by([&] { confirm(); }), 700ms) << "a far server gets longer";
     EXPECT_NE(access->here().take({}, {}), nullptr);
 }
 
@@ -275,8 +277,12 @@ TEST_F(BorrowerReplicas, get_their_time_on_top_of_the_command_timeout) {
     counted = "";
     EXPECT_EQ(time_taken_by([&] { confirm(); }), 1300ms);
     EXPECT_EQ(ec, errc::unknown_outcome);
-    changed = "";
-    EXPECT_EQ(time_taken_by([&] { confirm(); }), 1s);
+}
+
+TEST_F(BorrowerReplicas, a_dead_extra_connection_is_soon_given_up_because_the_lock_is_taken_meanwhile) {
+    changed = counted = "";
+    lock.waiting().latest_answer = 10ms;
+    EXPECT_EQ(time_taken_by([&] { confirm(); }), 420ms);
     EXPECT_EQ(ec, errc::unknown_outcome);
     EXPECT_TRUE(lock.is_open()) << "the shared connection is not to blame";
 }
@@ -562,6 +568,13 @@ TEST_F(Borrower, closes_its_idle_connections_to_make_room_for_a_release) {
     waiting_clock::time += 100ms;
     EXPECT_FALSE(lock.settle_releases(in(1s)));
     EXPECT_EQ(there.closes, there.streams);
+}
+
+TEST_F(Borrower, closes_its_idle_connections_if_the_shared_one_is_turned_away_without_a_reason) {
+    lock.await(wait_for_call, in(1s), ec);
+    there.connecting = stream::progress::failed;
+    lock.execute(ping, in(1s), ec);
+    EXPECT_EQ(there.closes, 2);
 }
 
 TEST_F(Borrower, closes_its_idle_connections_if_the_server_has_no_room_for_the_shared_one) {

@@ -409,6 +409,14 @@ TEST_F(Conversation, remembers_what_a_stream_has_said_that_it_waits_for) {
     expect_failure(asked, errc::unreachable, "still connecting");
 }
 
+TEST_F(Conversation, gives_a_reason_if_the_time_ends_during_the_login) {
+    there.is_silent = true;
+    const auto asked = ask({"PING"});
+    EXPECT_FALSE(with->wait(*asked, bell, in(10ms)));
+    with->give_up(*asked);
+    expect_failure(asked, errc::unreachable, "not connected in time");
+}
+
 TEST_F(Conversation, each_wait_for_a_release_tries_to_connect_once) {
     there.connecting = stream::progress::failed;
     const auto release = ask_to_release();

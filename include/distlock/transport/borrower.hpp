@@ -8,7 +8,6 @@
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/error.hpp"
-#include "distlock/protocol/server_errors.hpp"
 #include "distlock/protocol/takes_a_lock.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/client_identity.hpp"
@@ -87,15 +86,20 @@ public:
         return {};
     }
 
-    /// Sends `change` and then `blocking`, which may block at the server for `longest` (WAIT), over one stream. That is an extra connection if one is
-    /// free and open within 100 ms. Returns the reply to `change`, which should be 1, and puts the other into `answer`.
+    /// Sends `change` and then `blocking`, which may block at the server for `longest` (WAIT), over one stream. That is an extra connection, unless
+    /// none is free or can be opened. Returns the reply to `change`, which should be 1, and puts the other into `answer`.
     reply execute_and_wait(std::span<const std::string_view> change, std::span<const std::string_view> blocking,
                            lease_clock::duration longest, reply& answer, time_point deadline, std::error_code& ec) {
         const auto first = write(change, command_timeout());
         const auto second = write(blocking, command_timeout() + longest);
-        auto extra = here().take({}, {});
-        if (extra && !extra->opens_by(std::min(deadline, Clock::now() + shortest_exchange))) {
-            here().give_back(std::move(extra)); // the next caller goes on connecting
+        // The lock is taken meanwhile, and the server has just answered. So an extra connection gets less time than usual.
+        constexpr std::chrono::milliseconds busy_machine{400};
+        constexpr int round_trips_to_connect = 6; // with sentinels and TLS
+        const auto trip = waiting().latest_answer.load();
+        const auto now = Clock::now();
+        auto extra = take_open(now + std::min(busy_machine + round_trips_to_connect * trip, (deadline - now) / 2));
+        if (extra) {
+            first->patience = std::min(first->patience, busy_machine + 2 * trip);
         }
         auto& over = extra ? *extra : common();
         over.ask(first, deadline);
@@ -191,7 +195,7 @@ public:
     bool settle_releases(time_point until) {
         const bool are_settled = common().finish(until);
         if (!are_settled) {
-            make_room_after(common().last_error());
+            make_room();
         }
         return are_settled;
     }
@@ -298,9 +302,9 @@ private:
     }
     question<Clock>* next_posted() const noexcept { return posted_.empty() ? nullptr : posted_.front().get(); }
 
-    /// Closes our idle connections if the server has no room for the one that we need.
-    void make_room_after(std::string_view refusal) {
-        if (protocol::is_full(refusal)) {
+    /// Closes our idle connections if the shared one cannot connect. The server may be full, and over TLS it does not say so.
+    void make_room() {
+        if (common().has_failed()) {
             here().close_idle();
         }
     }
@@ -311,8 +315,8 @@ private:
             answer = std::move(asked->answer);
             ec = asked->ec;
             reason_ = asked->reason ? *asked->reason : std::string{};
-            if (answer.is_error()) {
-                make_room_after(answer.text());
+            if (asked->stream == 0) {
+                make_room();
             }
         } else {
             ec = errc::unknown_outcome;
@@ -348,6 +352,14 @@ private:
     bool wait(conversation<Clock>& over, question<Clock>& asked, time_point deadline, const std::stop_token& stop,
               lease_clock::duration deafness = {}) {
         return until_stop(deadline, stop, deafness, [&](time_point until) { return over.wait(asked, bell_, until); });
+    }
+    /// Takes an extra connection. Returns nullptr if none is free, or if it is not open by `until`; then the next caller goes on connecting.
+    std::unique_ptr<conversation<Clock>> take_open(time_point until) {
+        auto extra = here().take({}, {});
+        if (extra && !until_stop(until, stop(), {}, [&](time_point wake) { return extra->opens_by(wake); })) {
+            here().give_back(std::move(extra));
+        }
+        return extra;
     }
     reply finish_over(conversation<Clock>& over, const handle& asked, time_point deadline, std::error_code& ec) {
         // Even after a stop, wait for as long as an answer usually takes: the caller wants to know that nothing is left on the server.
