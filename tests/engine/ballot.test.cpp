@@ -225,10 +225,21 @@ TEST_F(Ballot, is_blocked_once_the_same_key_has_been_in_its_way_for_twice_its_pa
     time_for(release);
     EXPECT_TRUE(is_blocked_after(0s, busy, 7)) << "it stays blocked while others are next";
     c.is_down = false;
+    c.answers(busy, 50ms);
     EXPECT_FALSE(is_blocked_after(0s, busy, 7)) << "the third master is back, and only slower than the others";
-    c.answers(busy);
     c.is_down = true;
     EXPECT_FALSE(is_blocked_after(0s, ok, 8));
+}
+
+TEST_F(Ballot, stays_blocked_if_a_round_is_lost_before_the_slow_master_is_due) {
+    for (const auto& first : {ok, ok, ok, busy}) {
+        a.answers(first);
+        b.answers(reply::integer(-7));
+        c.answers(ok, 150ms);
+        EXPECT_EQ(time_for(acquire), patience);
+        manual_clock::advance(100ms);
+    }
+    EXPECT_EQ(ballot->obstacle(), -7);
 }
 
 TEST_F(Ballot, restores_a_lost_key_for_twice_its_patience_and_then_extends_it) {

@@ -90,8 +90,7 @@ public:
         }
         const auto now = Clock::now();
         looked_at_ = now;
-        if (stage_ == stage::voting &&
-            (votes_.is_decided(*command_, open(now)) || now >= deadline_ || now >= stops_at())) {
+        if (stage_ == stage::voting && (is_decided(open(now)) || now >= deadline_ || now >= stops_at())) {
             stage_ = stage::last_moment;
             until_ = std::min(deadline_, now + lease_clock::duration{longest_moment});
         }
@@ -190,6 +189,13 @@ private:
         return stop_ == nullptr || !stop_->stop_requested() ? time_point::max()
                : protocol::redlock::gives_back(*command_)   ? begun_ + usual
                                                             : begun_;
+    }
+
+    /// A waiter with an obstacle hears out a round that it has lost: only then does it know whether the obstacle still keeps it from a quorum.
+    bool is_decided(std::size_t open) const noexcept {
+        const bool hears_out =
+            is_blocked_ && protocol::redlock::grants(*command_) && votes_.count(vote::state::yes) < votes_.needed();
+        return hears_out ? open == 0 : votes_.is_decided(*command_, open);
     }
 
     /// Returns how many masters may still answer in time.
