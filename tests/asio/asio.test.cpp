@@ -141,6 +141,24 @@ TEST_F(asio_test, LocksWithCoroutines) {
     expect_no_keys();
 }
 
+TEST_F(asio_test, AllOperationsThatAreReadyRunInOneRoundOfTheLoop) {
+    std::deque<asio_lock> locks;
+    int open = 400;
+    for (int i = 0; i < open; ++i) { // these need no I/O, because no lock is held
+        locks.emplace_back(redis, std::to_string(i)).async_release([&](std::error_code, release_outcome) { --open; });
+    }
+    int rounds = 0;
+    std::function<void()> other_work = [&] {
+        ++rounds;
+        if (open > 0) {
+            asio::post(io, other_work);
+        }
+    };
+    other_work();
+    run();
+    EXPECT_LT(rounds, 10);
+}
+
 TEST_F(asio_test, LocksWithCallbacksAndFutures) {
     {
         asio_lock lock{redis, "k"};

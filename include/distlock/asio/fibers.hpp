@@ -134,9 +134,17 @@ private:
     void post_turn() {
         net::post(executor_, [self = shared_from_this()] { self->take_turn(); });
     }
+    /// Runs as many fibers as are ready now, as Asio does with its handlers, and a few more. Then the thread does its other work.
     void take_turn() {
-        constexpr int most = 8; // the thread has other things to do as well
-        for (int count = 0; count < most; ++count) {
+        if (is_parents()) {
+            return;
+        }
+        std::size_t most = 8;
+        {
+            const std::lock_guard guard{mutex_};
+            most += called_.size() + jobs_.size();
+        }
+        for (std::size_t count = 0; count < most; ++count) {
             if (is_parents() || !run_next()) {
                 return;
             }
