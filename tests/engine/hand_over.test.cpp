@@ -131,6 +131,18 @@ TEST_F(HandOver, adopt_takes_the_lease_for_our_ttl_in_one_round_trip) {
     EXPECT_EQ(lock->release(), release_outcome::released);
 }
 
+TEST_F(HandOver, adopt_tells_the_observer_of_the_release_before_it) {
+    scripted_pipeline pipeline;
+    pipelined_lock worker{pipeline, "k", {.ttl = 10s, .observe = &notes}};
+    for (const std::size_t told : {0U, 1U}) {
+        pipeline.expect(adopt_script(given)).answers(adopted());
+        EXPECT_TRUE(worker.adopt(given));
+        EXPECT_EQ(notes.notes.size(), told);
+        pipeline.expect(del(given)).answers(yes());
+        worker.unlock();
+    }
+}
+
 TEST_F(HandOver, adopt_promises_no_more_than_its_own_ttl) {
     redis.expect(adopt_script(given)).answers(adopted(600'000));
     EXPECT_TRUE(lock->adopt(given));

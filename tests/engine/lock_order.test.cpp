@@ -89,6 +89,16 @@ TEST_F(LockOrder, does_not_wait_long_after_a_round_that_an_exception_has_ended) 
     EXPECT_EQ(misses("b"), 0s);
 }
 
+TEST_F(LockOrder, forgets_the_chase_if_a_round_never_ends) {
+    chase();
+    lock("a");
+    test::manual_clock::advance(2s);
+    gets("c");
+    misses("d");
+    order.note_unlock();
+    EXPECT_EQ(round("d", "b"), 0s);
+}
+
 TEST_F(LockOrder, begins_anew_with_the_next_std_lock) {
     chase();
     lock("a");

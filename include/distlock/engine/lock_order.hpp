@@ -45,7 +45,8 @@ public:
 
     /// Called before try_lock(). Returns how long it may wait, which is usually zero.
     duration begin_try(std::string_view key, time_point now) noexcept {
-        if (taken_.empty() || has(taken_, key)) { // std::lock does neither
+        // std::lock holds a lock when it tries one, tries none twice, and gets through its round at once. (Not every release ends a round.)
+        if (taken_.empty() || has(taken_, key) || now - longest > until_) {
             wanted_.clear();
         }
         if (!has(wanted_, key) || now >= until_) {
