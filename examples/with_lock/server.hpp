@@ -18,9 +18,10 @@ namespace with_lock {
 /// Connections to the chosen server, with TLS for rediss://. OpenSSL's SSL_CERT_FILE can name your own certificate authority.
 inline distlock::pool<> connections_for(const options& chosen) {
     using namespace std::chrono_literals;
-    // A cron job should run on a busy machine too; but a connection that is dead has to be noticed in time to renew the lock.
+    // A cron job should run on a busy machine too. But a dead connection has to be noticed in time to renew the lock, and it keeps a free lock idle.
     const auto patience = std::clamp<std::chrono::milliseconds>(chosen.ttl / 10, 1s, 5s);
-    distlock::hiredis_options options{.connect_timeout = patience, .command_timeout = patience};
+    distlock::hiredis_options options{.connect_timeout = patience,
+                                      .command_timeout = std::min<std::chrono::milliseconds>(patience, 1500ms)};
     if (distlock::parse_url(chosen.url).tls) {
 #ifdef WITH_LOCK_HAS_TLS
         options.tls = distlock::openssl{};
