@@ -16,6 +16,8 @@ namespace distlock {
 /// Members are called on the thread that uses the lock; `renewed`, `endangered` and `lost` also on the watchdog's thread. No internal
 /// lock is held during a call. Exceptions are ignored. Do not destroy the lock from here. (exit() does that to a static lock.) Nor lock a
 /// process_lock or recursive_lock that wraps it: that hold would never be released.
+///
+/// A lock's destructor waits for a call that is running. So a call must not wait for anything that a thread holds while it destroys the lock.
 class observer {
 public:
     /// The unit of all times here.
