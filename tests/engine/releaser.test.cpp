@@ -251,6 +251,23 @@ TEST_F(Releaser, a_paid_debt_is_entrusted_too_if_another_master_may_take_over) {
     }
 }
 
+/// As a cluster, whose execute() finds the next master if the old one is gone.
+struct waiting_for_releases : scripted_pipeline {
+    static constexpr bool waits_for_releases = true;
+};
+
+TEST_F(Releaser, an_attempt_is_not_posted_behind_a_release_that_the_transport_has_waited_for) {
+    waiting_for_releases conn;
+    plain_lock<waiting_for_releases> lock{conn, "k", {.ttl = 10s}};
+    for (int i = 0; i < 2; ++i) {
+        conn.expect(set(capture(token)));
+        lock.lock();
+        conn.expect(del(same_as(token))).answers(yes()).after(5ms);
+        lock.unlock();
+    }
+    EXPECT_EQ(conn.calls()[2].at - conn.calls()[1].at, 5ms);
+}
+
 TEST_F(Releaser, without_memory_for_a_debt_the_release_stays_unconfirmed) {
     if (!allocations_are_ours) {
         GTEST_SKIP() << "the sanitizer has its own operator new";
