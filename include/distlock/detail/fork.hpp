@@ -20,8 +20,10 @@ public:
         : counter_{other.counter_}
         , forks_{other.forks_.load()} {}
     process_mark& operator=(const process_mark& other) noexcept {
-        counter_ = other.counter_;
-        forks_ = other.forks_.load();
+        if (this != &other) {
+            counter_ = other.counter_;
+            forks_ = other.forks_.load();
+        }
         return *this;
     }
     ~process_mark() = default;
