@@ -12,6 +12,7 @@
 #include <csignal>
 #include <cstdlib>
 #include <sstream>
+#include <stdexcept>
 #include <system_error>
 #include <utility>
 
@@ -115,10 +116,17 @@ void process::signal(int number) const {
 }
 
 void process::suspend() {
-    signal(SIGSTOP);
-    siginfo_t info;
-    // WNOWAIT: if the process has ended instead of stopping, its status is left for wait().
-    while (::waitid(P_PID, static_cast<id_t>(pid_), &info, WSTOPPED | WEXITED | WNOWAIT) < 0 && errno == EINTR) {
+    const bool has_stopped = eventually([&] {
+        // Sent again each time, because Linux loses a stop that another thread takes during execve(). The thread
+        // sanitizer starts such a thread in each child.
+        signal(SIGSTOP);
+        siginfo_t info{};
+        // WNOWAIT: if the process has ended instead of stopping, its status is left for wait().
+        return ::waitid(P_PID, static_cast<id_t>(pid_), &info, WSTOPPED | WEXITED | WNOWAIT | WNOHANG) < 0 ||
+               info.si_pid != 0;
+    });
+    if (!has_stopped) {
+        throw std::runtime_error{"process " + std::to_string(pid_) + " does not stop"};
     }
 }
 

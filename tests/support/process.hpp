@@ -29,7 +29,7 @@ public:
     pid_t pid() const noexcept { return pid_; }
     bool is_running();
     void signal(int number) const;
-    /// Suspends the process, and returns when it has stopped.
+    /// Suspends the process, and returns when it has stopped. Throws std::runtime_error if it does not stop.
     void suspend();
     void resume();
     /// Kills the process, and waits for its end.

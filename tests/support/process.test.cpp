@@ -57,6 +57,15 @@ TEST(Process, EndsWithItsObject) {
     EXPECT_EQ(errno, ESRCH);
 }
 
+TEST(Process, StopsAtAnyMomentOfItsStart) {
+    for (auto delay = 0us; delay < 4ms; delay += 20us) {
+        process made{{"sleep", "1000"}, "/dev/null"};
+        for (const auto end = std::chrono::steady_clock::now() + delay; std::chrono::steady_clock::now() < end;) {
+        }
+        ASSERT_NO_THROW(made.suspend());
+    }
+}
+
 TEST(Process, AMissingProgramIsAnError) {
     EXPECT_TRUE(process::find("no-such-program-anywhere").empty());
     EXPECT_THROW(process({"no-such-program-anywhere"}, "/dev/null"), std::system_error);
