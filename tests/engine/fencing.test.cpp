@@ -134,8 +134,7 @@ TEST_F(Fencing, an_unanswered_grant_is_taken_back_and_asked_for_again_with_anoth
 TEST_F(Fencing, an_extension_keeps_the_counter_too_and_the_number_stays) {
     acquire(a_fence);
     redis
-        .expect({"EVALSHA", sha1_of(exclusive::extend_fenced_script), "2", "k", "{k}:distlock.fence", same_as(token),
-                 "60000"})
+        .expect({"EVALSHA", sha1_of(exclusive::extend_script), "2", "k", "{k}:distlock.fence", same_as(token), "60000"})
         .answers(yes());
     EXPECT_TRUE(lock.extend(1min));
     EXPECT_EQ(lock.fence(), static_cast<std::uint64_t>(a_fence));

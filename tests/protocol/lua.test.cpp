@@ -19,5 +19,10 @@ local a = 1 -- this stays
     EXPECT_EQ(text.text(), "local a = 1 -- this stays\nif a then\nreturn 'x  -- y'\nend\n");
 }
 
+TEST(Lua, joins_its_parts) {
+    static constexpr lua text{"local a = 1\n", "\n  return a\n"};
+    EXPECT_EQ(text.text(), "local a = 1\nreturn a\n");
+}
+
 } // namespace
 } // namespace distlock::protocol

@@ -228,42 +228,87 @@ TEST_F(Replicas, the_watchdog_repeats_a_release_that_was_lost) {
     EXPECT_TRUE(eventually([&] { return !primary_admin.exists("k"); }));
 }
 
-TEST(EmptyReplica, does_not_say_that_a_lease_has_expired) {
+/// Makes the server a replica that keeps its data, because it never catches up with its master.
+class StaleReplica : public ::testing::Test {
+protected:
+    void demote() {
+        master.connect_admin().command({"CONFIG", "SET", "requirepass", "it never catches up"});
+        admin.command({"REPLICAOF", "127.0.0.1", std::to_string(master.port())});
+    }
+    /// Takes a lock of each kind, lets `change` alter each key, and expects that no script believes the replica.
+    template <class Change>
+    void expect_refusals_after(Change change) {
+        redis_lock plain{redis, "plain"};
+        redis_lock other{redis, "other", {.fenced = true, .min_hold = 20s}};
+        semaphore permit{redis, "permits", 2};
+        const std::scoped_lock all{plain, other, permit};
+        for (const auto* const key : {"plain", "other", "permits"}) {
+            change(key);
+        }
+        demote();
+        const auto expect_refusals = [](auto& lock) {
+            std::error_code ec;
+            lock.extend(ec);
+            EXPECT_EQ(ec, errc::refused) << lock.key();
+            lock.release(ec);
+            EXPECT_EQ(ec, errc::refused) << lock.key();
+        };
+        expect_refusals(plain);
+        expect_refusals(other);
+        expect_refusals(permit);
+    }
+
     const redis_server server;
-    auto admin = server.connect_admin();
-    hiredis_connection redis{server.url_unix(), {.command_timeout = 5s}};
-    redis_lock plain{redis, "plain"};
-    redis_lock other{redis, "other", {.fenced = true, .min_hold = 20s}};
-    semaphore permit{redis, "permits", 2};
-    const std::scoped_lock all{plain, other, permit};
-    admin.command({"FLUSHALL"});
     const redis_server master;
-    master.connect_admin().command({"CONFIG", "SET", "requirepass", "it never catches up"});
-    admin.command({"REPLICAOF", "127.0.0.1", std::to_string(master.port())});
-    const auto expect_refusals = [](auto& lock) {
-        std::error_code ec;
-        lock.extend(ec);
-        EXPECT_EQ(ec, errc::refused) << lock.key();
-        lock.release(ec);
-        EXPECT_EQ(ec, errc::refused) << lock.key();
-    };
-    expect_refusals(plain);
-    expect_refusals(other);
-    expect_refusals(permit);
+    test::admin admin = server.connect_admin();
+    hiredis_connection redis{server.url_unix(), {.command_timeout = 5s}};
+};
+
+TEST_F(StaleReplica, does_not_say_that_a_lease_has_expired) {
+    expect_refusals_after([&](const char* key) { admin.command({"DEL", key}); });
 }
 
-TEST(StaleReplica, does_not_say_that_a_fenced_lock_is_busy) {
-    const redis_server server;
-    const redis_server master;
-    master.connect_admin().command({"CONFIG", "SET", "requirepass", "it never catches up"});
-    auto admin = server.connect_admin();
+TEST_F(StaleReplica, does_not_say_that_an_earlier_owner_has_taken_the_lock) {
+    expect_refusals_after([&](const char* key) { admin.set(key, "earlier", 60s); });
+}
+
+TEST_F(StaleReplica, does_not_decide_an_adoption) {
+    redis_lock first{redis, "k", {.ttl = 60s}};
+    first.lock();
+    const std::string token{first.token()};
+    demote();
+    for (const auto* const key : {"k", "missing"}) {
+        redis_lock second{redis, key, {.ttl = 1s}};
+        std::error_code ec;
+        EXPECT_FALSE(second.adopt(token, ec));
+        EXPECT_EQ(ec, errc::refused) << key;
+    }
+}
+
+TEST_F(StaleReplica, does_not_say_that_a_fenced_lock_is_busy) {
     admin.set("k", "theirs", 60s);
-    admin.command({"REPLICAOF", "127.0.0.1", std::to_string(master.port())});
-    hiredis_connection redis{server.url_unix(), {.command_timeout = 5s}};
+    demote();
     redis_lock lock{redis, "k", {.fenced = true}};
     std::error_code ec;
     EXPECT_FALSE(lock.try_lock(ec));
     EXPECT_EQ(ec, errc::refused);
+}
+
+TEST(MasterThatRefusesWrites, still_says_that_a_lease_has_expired) {
+    const redis_server server;
+    auto admin = server.connect_admin();
+    hiredis_connection redis{server.url_unix(), {.command_timeout = 5s}};
+    redis_lock extended{redis, "extended"};
+    redis_lock released{redis, "released"};
+    semaphore permit{redis, "permits", 2};
+    const std::scoped_lock all{extended, released, permit};
+    admin.command({"FLUSHALL"});
+    admin.command({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    std::error_code ec;
+    extended.extend(ec);
+    EXPECT_FALSE(extended.owns_lock());
+    EXPECT_EQ(released.release(ec), release_outcome::expired);
+    EXPECT_EQ(permit.release(ec), release_outcome::expired);
 }
 
 TEST(ReplicaOptions, are_checked) {

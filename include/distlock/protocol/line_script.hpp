@@ -3,6 +3,7 @@
 
 #include "distlock/protocol/command.hpp"
 #include "distlock/protocol/lua.hpp"
+#include "distlock/protocol/not_ours.hpp"
 
 /// The Lua script that keeps a lock and its waiting line on the server. queued.hpp describes the keys, and has the release of an exclusive lock.
 namespace distlock::protocol {
@@ -40,8 +41,6 @@ local function look_at(i)
   lock = KEYS[i]
   held = pcall_('get', lock)
   holders, ours = held and alone or 0, held == token
-  -- A replica that has not caught up yet has to answer READONLY, and not that the lease has expired.
-  if not held and op ~= 'ask' then call('del', lock) end
   if type(held) == 'table' then
     -- Our zsets hold tokens, and expire. Any other key belongs to another program: leave it alone, and fail with the error of GET. A release
     -- goes on, because it may have more locks to free.
@@ -123,6 +122,7 @@ if op == 'release' then
     look_at(i)
     local was_ours, keep, single = ours, 0, holders == alone
     if not ours then
+      not_ours(lock, held)
       answer = math.min(answer, single and -1 or 0)
     else
       if ms > 0 then keep = math.min(ms, call('pttl', lock)) end
@@ -168,7 +168,7 @@ end
 if op ~= 'ask' then
   for i = 1, #KEYS, step do
     look_at(i)
-    if not ours then return holders == alone and -1 or 0 end
+    if not ours then return type(held) == 'table' and 0 or not_ours(lock, held) end
     if op == 'adopt' then
       ms = math.max(ms, holders == alone and call('pttl', lock) or call('zscore', lock, token) - now)
     end
@@ -282,7 +282,7 @@ end
 return {1, fence}
 )";
 
-inline constexpr lua line_text{line_source};
-inline constexpr script line_script{line_text.text(), "c69d464947d7895dbb0e74aa183bd6cc2ffec3df"};
+inline constexpr lua line_text{not_ours_source, line_source};
+inline constexpr script line_script{line_text.text(), "7c43853ecbf1c196bfc5e005060cbb2112030321"};
 
 } // namespace distlock::protocol

@@ -199,9 +199,7 @@ return 1)",
         R"(return redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', math.min(ARGV[2], ARGV[3])) and 2 or 0)",
         "f20c7706ded55650f034d98cff1e8967e60849f6"};
 
-    static bool extends(const command& asked) noexcept {
-        return asked.is(extend_script) || asked.is(extend_fenced_script);
-    }
+    static bool extends(const command& asked) noexcept { return asked.is(extend_script); }
     /// Gives a confirmed extension the argument that rejoin_script needs as well.
     static void allow_rejoining(command& confirmed, milliseconds longest) { confirmed.add(longest.count()); }
 
