@@ -129,7 +129,7 @@ TEST_F(ReplicaCountAside, follows_an_extension_of_the_grant_and_gets_its_time_af
     expect_grant_and_extension().answers(yes());
     conn.expect(wait()).answers(reply::integer(1));
     EXPECT_TRUE(aside.try_lock_for(1ms, ec));
-    EXPECT_EQ(conn.time_left, 420ms);
+    EXPECT_EQ(conn.time_left, 480ms);
     conn.expect(del(same_as(token))).answers(yes());
 }
 

@@ -57,13 +57,15 @@ public:
     }
 
     /// Called after a grant. Returns the reply to WAIT, an error reply, or nil if the replicas cannot have the grant. Blocks for up to
-    /// `replica_timeout` and a little more, even beyond the deadline. Sets `ec` if an extra stream has failed, so that a new one is worth a try.
+    /// `replica_timeout` and a few round trips, even beyond the deadline. Sets `ec` if an extra stream has failed, so that a new one is worth a try.
     reply collect(protocol::command& extension, time_point deadline, std::error_code& ec) {
         if constexpr (exchange<Conn>::waits_aside) {
             protocol::command question;
             write(question);
             extension.send_whole_text(); // there is no time to repeat it
-            const auto enough = Clock::now() + shortest_exchange + 2 * server_.latest_answer() + longest();
+            // Enough to open an extra stream too. Otherwise WAIT would hold up the shared one, and with it other locks' releases and renewals.
+            constexpr int round_trips = 8;
+            const auto enough = Clock::now() + shortest_exchange + round_trips * server_.latest_answer() + longest();
             reply answer;
             const auto extended =
                 server_.execute_and_wait(extension, question, longest(), answer, std::max(deadline, enough), ec);
