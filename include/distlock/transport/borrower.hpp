@@ -66,11 +66,8 @@ public:
                 std::error_code& ec) {
         constexpr std::chrono::milliseconds moment{20};
         const auto patience = std::min(deadline, Clock::now() + moment);
-        if (auto over = here().take(patience, stop)) {
-            if (over->opens_by(patience)) {
-                return block_over(std::move(over), argv, deadline, stop, ec);
-            }
-            here().give_back(std::move(over)); // the next wait goes on connecting
+        if (auto over = take_open(patience, patience, stop)) {
+            return block_over(std::move(over), argv, deadline, stop, ec);
         }
         ec.clear();
         return {};
@@ -97,7 +94,8 @@ public:
         constexpr int round_trips_to_connect = 6; // with sentinels and TLS
         const auto trip = waiting().latest_answer.load();
         const auto now = Clock::now();
-        auto extra = take_open(now + std::min(busy_machine + round_trips_to_connect * trip, (deadline - now) / 2));
+        auto extra =
+            take_open({}, now + std::min(busy_machine + round_trips_to_connect * trip, (deadline - now) / 2), stop());
         if (extra) {
             first->patience = std::min(first->patience, busy_machine + 2 * trip);
         }
@@ -353,10 +351,12 @@ private:
               lease_clock::duration deafness = {}) {
         return until_stop(deadline, stop, deafness, [&](time_point until) { return over.wait(asked, bell_, until); });
     }
-    /// Takes an extra connection. Returns nullptr if none is free, or if it is not open by `until`; then the next caller goes on connecting.
-    std::unique_ptr<conversation<Clock>> take_open(time_point until) {
-        auto extra = here().take({}, {});
-        if (extra && !until_stop(until, stop(), {}, [&](time_point wake) { return extra->opens_by(wake); })) {
+    /// Takes an extra connection. Returns nullptr if none is free by `free_by`, or if it is not open by `open_by`; then the next caller goes on
+    /// connecting.
+    std::unique_ptr<conversation<Clock>> take_open(time_point free_by, time_point open_by,
+                                                   const std::stop_token& stop) {
+        auto extra = here().take(free_by, stop);
+        if (extra && !until_stop(open_by, stop, {}, [&](time_point wake) { return extra->opens_by(wake); })) {
             here().give_back(std::move(extra));
         }
         return extra;
