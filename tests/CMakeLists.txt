@@ -33,11 +33,6 @@ endfunction()
 # by itself all the same. The largest stays alone, so that two processors have something to do to the end.
 set_source_files_properties(server/contract.test.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 
-option(DISTLOCK_TEST_ALL_CONTRACTS "Run the contract tests for 14 pairs of a lock and a connection instead of 4" ON)
-if(DISTLOCK_TEST_ALL_CONTRACTS)
-    set_source_files_properties(server/contract.test.cpp PROPERTIES COMPILE_DEFINITIONS DISTLOCK_TEST_ALL_CONTRACTS)
-endif()
-
 # distlock_shards(<target> <label> <shards> <gtest filter>)
 function(distlock_shards target label shards filter)
     math(EXPR last "${shards} - 1")
@@ -93,7 +88,12 @@ set(snippets ${CMAKE_CURRENT_BINARY_DIR}/snippets.cpp)
 list(JOIN without "," words)
 add_custom_command(OUTPUT ${snippets} DEPENDS ${guides} documentation/extract.awk
                    COMMAND awk -v without=${words} -f ${CMAKE_CURRENT_SOURCE_DIR}/documentation/extract.awk ${guides} > ${snippets})
-list(APPEND server_sources ${snippets})
+option(DISTLOCK_THOROUGH_TESTS "Test the code in the guides, and the contract with more locks, connections and rounds" ON)
+if(DISTLOCK_THOROUGH_TESTS)
+    list(APPEND server_sources ${snippets})
+else()
+    list(FILTER server_sources EXCLUDE REGEX "(_contract|/snippets)[.]test[.]cpp$")
+endif()
 set_source_files_properties(${snippets} documentation/snippets.test.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 add_test(NAME documentation.check COMMAND awk -f ${CMAKE_CURRENT_SOURCE_DIR}/documentation/check.awk ${guides})
 add_test(NAME documentation.check_refuses
@@ -110,6 +110,7 @@ if(server_sources)
     if(NOT "openssl" IN_LIST without)
         target_link_libraries(server_tests PRIVATE distlock::openssl)
     endif()
+    target_compile_definitions(server_tests PRIVATE $<$<BOOL:${DISTLOCK_THOROUGH_TESTS}>:DISTLOCK_THOROUGH_TESTS>)
     distlock_shards(server_tests slow 4 "${slow_tests}")
 endif()
 

@@ -155,9 +155,15 @@ TYPED_TEST_P(LockContract, ExcludesEveryClientThatSetsTheKey) {
     ours.lock.unlock();
 }
 
+#ifdef DISTLOCK_THOROUGH_TESTS
+inline constexpr int rounds_of_a_process = 250;
+#else
+inline constexpr int rounds_of_a_process = 40;
+#endif
+
 TYPED_TEST_P(LockContract, CounterIsExactOverThreads) {
     constexpr int threads = 8;
-    constexpr int rounds = 500;
+    constexpr int rounds = 2 * rounds_of_a_process;
     std::int64_t counter = 0; // not atomic on purpose: only the lock guards it
     std::atomic<int> inside{0};
     std::atomic<int> worst{0};
@@ -185,7 +191,7 @@ TYPED_TEST_P(LockContract, CounterIsExactOverThreads) {
 
 TYPED_TEST_P(LockContract, CounterIsExactOverProcesses) {
     constexpr int processes = 8;
-    constexpr int rounds = 250;
+    constexpr int rounds = rounds_of_a_process;
     auto* const shared = static_cast<volatile std::int64_t*>(
         ::mmap(nullptr, sizeof(std::int64_t), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0));
     ASSERT_NE(shared, MAP_FAILED);

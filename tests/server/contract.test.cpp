@@ -11,7 +11,7 @@ using subjects = ::testing::Types<subject<the_redis_lock, over_pool>, subject<th
                                   subject<the_multi_lock, over_cluster>, subject<the_redlock, over_quorum>>;
 INSTANTIATE_TYPED_TEST_SUITE_P(Exclusive, LockContract, subjects, names);
 
-#ifdef DISTLOCK_TEST_ALL_CONTRACTS
+#ifdef DISTLOCK_THOROUGH_TESTS
 /// To test another lock or transport, add a line here.
 using more_subjects =
     ::testing::Types<subject<the_redis_lock, over_unix>, subject<the_redis_lock, over_tcp>,

@@ -337,7 +337,7 @@ TEST(SentinelSlow, an_old_master_that_wakes_up_is_told_apart_by_the_numbers) {
     EXPECT_EQ(second.release(), release_outcome::released);
 }
 
-TEST(Sentinel, a_watchdog_follows_the_master_too) {
+TEST(SentinelSlow, a_watchdog_follows_the_master_too) {
     replicated_set set;
     sentinel_connection redis{set.urls(), "mymaster"};
     watchdog<sentinel_connection> dog{set.urls(), "mymaster"};
