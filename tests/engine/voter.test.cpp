@@ -256,6 +256,9 @@ TEST_F(Voter, entrusts_a_release_to_the_connection_even_while_connecting_if_it_m
     EXPECT_EQ(times_entrusted(release, 1s), 0);
     EXPECT_EQ(times_entrusted(acquire, 0s), 0);
     EXPECT_EQ(times_entrusted(release, 1s), 1);
+    EXPECT_EQ(times_entrusted(release, 1s), 1) << "it has not answered";
+    EXPECT_EQ(times_entrusted(acquire, 1s), 0);
+    EXPECT_EQ(times_entrusted(release, 1s), 0) << "it has never seen this token";
 }
 
 TEST_F(Voter, sends_a_release_once_it_is_connected_if_the_connection_cannot_be_entrusted_with_it) {

@@ -49,6 +49,10 @@ public:
 
     /// A round begins.
     void begin(const protocol::command& command) noexcept {
+        if (entrusts && protocol::redlock::grants(command)) {
+            // The connection has the releases of our earlier tokens. A master that stays away must not be owed those of all later ones too.
+            vote_.may_hold = false;
+        }
         vote_.is = vote::state::to_be_asked;
         code_ = round_code_ = command.code();
         was_told_ = false;
