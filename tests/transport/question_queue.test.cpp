@@ -49,6 +49,12 @@ protected:
     bool hear(reply got, bool is_last_octet = true) {
         return all.take_answer(std::move(got), is_last_octet, set_clock::now());
     }
+    /// The server shows that it is alive.
+    void ping() {
+        ask({"PING"});
+        send();
+        hear(reply::status("PONG"));
+    }
     void break_stream() { all.lose_stream(errc::unknown_outcome, why); }
 
     calling_mutex<set_clock> monitor;
@@ -138,8 +144,9 @@ TEST_F(QuestionQueueOfASet, the_next_master_hears_of_the_latest_releases_too) {
     EXPECT_EQ(late->answer, reply::integer(0)) << "whoever waits is told";
     EXPECT_FALSE(late->is_free()) << "but it is still needed";
     set_clock::time += 2s;
-    const auto asked = ask({"PING"});
+    ping();
     EXPECT_TRUE(old->is_free()) << "too old to be unknown to anybody";
+    const auto asked = ask({"PING"});
     break_stream();
     all.note_login(true);
     EXPECT_EQ(send(), octets + "*1\r\n$4\r\nPING\r\n");
@@ -328,10 +335,10 @@ TEST_F(QuestionQueueOfASet, only_releases_are_kept_and_for_five_seconds_from_the
     EXPECT_TRUE(asked->is_free());
     EXPECT_FALSE(given_back->is_sent()) << "to the next master";
     set_clock::time += 5s;
-    ask({"PING"});
+    ping();
     EXPECT_FALSE(given_back->is_free());
     set_clock::time += 1ns;
-    ask({"PING"});
+    ping();
     EXPECT_TRUE(given_back->is_free());
 }
 
@@ -342,11 +349,21 @@ TEST_F(QuestionQueueOfASet, forgets_no_release_until_there_is_a_master_again) {
     break_stream();
     EXPECT_TRUE(all.has_any_before({}));
     set_clock::time += 1min;
+    all.note_login(false);
+    EXPECT_FALSE(given_back->is_free());
+    ping();
+    EXPECT_TRUE(given_back->is_free());
+}
+
+TEST_F(QuestionQueueOfASet, keeps_a_release_for_as_long_as_the_master_is_silent) {
+    const auto given_back = release();
+    ask({"PING"});
+    send();
+    hear(reply::integer(1), false);
+    set_clock::time += 1min;
+    hear(reply::status("PONG")); // it has been there for a minute
     ask({"PING"});
     EXPECT_FALSE(given_back->is_free());
-    all.note_login(false);
-    ask({"PING"});
-    EXPECT_TRUE(given_back->is_free());
 }
 
 TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {
@@ -363,7 +380,7 @@ TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {
     for (int i = 1; i < 10'000; ++i) {
         carry_out(ask({"DEL"}, true));
     }
-    ask({"PING"});
+    ping();
     EXPECT_TRUE(first->is_free());
     EXPECT_FALSE(second->is_free());
 }

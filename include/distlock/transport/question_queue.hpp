@@ -51,7 +51,6 @@ public:
     void add(handle one) noexcept {
         one->asked_at = Clock::now();
         repeat_refused(one->asked_at);
-        forget_releases(one->asked_at);
         searched_for_ = one->is_release ? 0 : searched_for_;
         unsent_.push_back(std::move(one));
     }
@@ -70,18 +69,8 @@ public:
         }
     }
 
-    /// True if some releases were carried out so recently that a next master may not know them.
+    /// True if some releases were carried out that a next master may not know.
     bool has_kept() const noexcept { return !kept_.empty(); }
-    /// Forgets releases that every server has heard of by now: replicas, and the sentinels' choice of the next master, are seconds behind at most.
-    void forget_releases(time_point now) noexcept {
-        constexpr std::chrono::seconds longest_failover{5};
-        constexpr std::size_t most = 10'000; // about 12 MB, which every command has to wait behind after a failover
-        while (!are_kept_in_doubt_ && !kept_.empty() &&
-               (now - kept_.first()->asked_at > longest_failover || kept_count_ > most)) {
-            --kept_count_;
-            settle(kept_.take_first(), {}, nullptr);
-        }
-    }
 
     /// Called after each login. Another server may not know the latest releases, so it gets them first.
     void note_login(bool is_another_server) noexcept {
@@ -125,6 +114,7 @@ public:
             return true;
         }
         auto whose = asked_.take(oldest);
+        forget_releases(whose->sent_at);
         if (whose->is_release) {
             is_demoted_ =
                 whose->coming.is_error() && protocol::remedy_for(whose->coming.text()) == protocol::remedy::reconnect;
@@ -224,6 +214,17 @@ private:
     void settle(handle which, std::error_code ec, const words& why) noexcept {
         which->settle(ec, why, monitor_);
         which->was_freed.store(true, std::memory_order_release);
+    }
+
+    /// Forgets releases that every server has heard of by now: replicas, and the sentinels' choice of the next master, are seconds behind at most.
+    /// Only the time until `alive_at` counts, when the master was still working: the sentinels may take minutes to replace one that has failed.
+    void forget_releases(time_point alive_at) noexcept {
+        constexpr std::chrono::seconds longest_lag{5};
+        constexpr std::size_t most = 10'000; // about 12 MB, which every command has to wait behind after a failover
+        while (!kept_.empty() && (alive_at - kept_.first()->asked_at > longest_lag || kept_count_ > most)) {
+            --kept_count_;
+            settle(kept_.take_first(), {}, nullptr);
+        }
     }
 
     static reply copy_of(const reply& answer) noexcept {
