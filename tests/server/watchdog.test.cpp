@@ -5,6 +5,7 @@
 #include "support/server_test.hpp"
 
 #include <distlock/hiredis.hpp>
+#include <distlock/inspect.hpp>
 #include <distlock/recursive_lock.hpp>
 #include <distlock/redis_lock.hpp>
 #include <distlock/watchdog.hpp>
@@ -543,6 +544,28 @@ TEST_F(Watchdog, a_child_that_destroys_an_inherited_lock_still_renews_its_own) {
         return is_renewed ? 0 : 2;
     };
     EXPECT_EQ(in_a_fork(child), 0);
+}
+
+TEST_F(Watchdog, a_callback_cannot_use_a_lock_that_is_being_destroyed) {
+    struct late_user : observer {
+        void renewed(std::string_view, duration) override {
+            has_begun = true;
+            eventually([&] { return !inspect(*redis, "k"); });
+            lock->try_lock(ec);
+        }
+        connection_type* redis = nullptr;
+        lock_type* lock = nullptr;
+        std::atomic<bool> has_begun{false};
+        std::error_code ec;
+    } user;
+    {
+        lock_type lock{redis, "k", {.ttl = 3s, .watchdog = &dog, .observe = &user}};
+        user.redis = &redis;
+        user.lock = &lock;
+        lock.lock();
+        EXPECT_TRUE(eventually([&] { return user.has_begun.load(); }));
+    }
+    EXPECT_EQ(user.ec, errc::invalid_argument);
 }
 
 } // namespace
