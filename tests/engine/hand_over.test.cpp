@@ -274,6 +274,16 @@ TEST_F(HandOver, what_an_adopters_earlier_hold_has_left_is_still_released) {
     redis.expect_done();
 }
 
+TEST_F(HandOver, a_token_that_is_adopted_again_and_handed_on_is_not_released) {
+    acquire();
+    manual_clock::advance(10s);
+    redis.expect(adopt_script(token)).answers(adopted());
+    EXPECT_TRUE(lock->adopt(token)) << "its hold was over by our clock only";
+    EXPECT_EQ(lock->detach(), token);
+    lock.reset();
+    EXPECT_EQ(redis.calls().size(), 2U);
+}
+
 TEST_F(HandOver, after_adopt_a_pending_extension_of_an_earlier_hold_bounds_nothing) {
     acquire();
     leave_an_extension_pending();
