@@ -159,6 +159,26 @@ TEST_F(asio_test, AllOperationsThatAreReadyRunInOneRoundOfTheLoop) {
     EXPECT_LT(rounds, 10);
 }
 
+TEST(asio_stack, RunsWithTheSignalMaskThatItsThreadHasNow) {
+    struct subject {
+        detail::stack stack{[](void* self) {
+                                for (auto& its = *static_cast<subject*>(self);; its.stack.leave()) {
+                                    ::pthread_sigmask(SIG_SETMASK, nullptr, &its.mask);
+                                }
+                            },
+                            this};
+        sigset_t mask{};
+    } fiber;
+    sigset_t one{};
+    ::sigemptyset(&one);
+    ::sigaddset(&one, SIGUSR2);
+    for (const int how : {SIG_BLOCK, SIG_UNBLOCK}) {
+        ::pthread_sigmask(how, &one, nullptr);
+        fiber.stack.enter();
+        EXPECT_EQ(::sigismember(&fiber.mask, SIGUSR2), how == SIG_BLOCK ? 1 : 0);
+    }
+}
+
 TEST_F(asio_test, LocksWithCallbacksAndFutures) {
     {
         asio_lock lock{redis, "k"};

@@ -6,6 +6,7 @@
 #include <ucontext.h>
 #include <unistd.h>
 
+#include <csignal>
 #include <cstddef>
 #include <cstdint>
 #include <new>
@@ -73,6 +74,8 @@ public:
     /// Called from outside: continues the function until it calls leave().
     void enter() noexcept {
         swap_exceptions();
+        // swapcontext() installs the signal mask of the context. That has to be the one that this thread has now.
+        ::pthread_sigmask(SIG_SETMASK, nullptr, &inside_.uc_sigmask);
         DISTLOCK_ASAN(void* fake = nullptr; __sanitizer_start_switch_fiber(&fake, bottom(), size);)
         DISTLOCK_TSAN(thread_outside_ = __tsan_get_current_fiber(); __tsan_switch_to_fiber(thread_inside_, 0);)
         ::swapcontext(&outside_, &inside_);
