@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <fstream>
 #include <map>
+#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <system_error>
@@ -42,22 +43,37 @@ std::multimap<pid_t, pid_t> children_by_parent() {
     return all;
 }
 
-void signal_children(const std::multimap<pid_t, pid_t>& all, pid_t parent, std::initializer_list<int> signals) {
+bool is_with_lock(pid_t process) {
+    std::error_code ec;
+    return std::filesystem::equivalent("/proc/self/exe", "/proc/" + std::to_string(process) + "/exe", ec);
+}
+
+void signal_children(const std::multimap<pid_t, pid_t>& all, pid_t parent, std::initializer_list<int> signals,
+                     bool spares_with_lock) {
     const auto [first, last] = all.equal_range(parent);
     for (auto child = first; child != last; ++child) {
-        for (const int signal : signals) {
-            kill(child->second, signal);
+        if (!spares_with_lock || !is_with_lock(child->second)) {
+            for (const int signal : signals) {
+                kill(child->second, signal);
+            }
         }
-        signal_children(all, child->second, signals);
+        signal_children(all, child->second, signals, spares_with_lock);
     }
 }
 
 } // namespace
 
-void keep_descendants() { prctl(PR_SET_CHILD_SUBREAPER, 1); }
+void keep_descendants() {
+    // The numbers in the /proc of another PID namespace would lead to other processes.
+    std::error_code ec;
+    if (std::filesystem::read_symlink("/proc/self", ec) != std::to_string(getpid())) {
+        throw std::runtime_error{"the command could not be ended if the lock were lost: mount /proc"};
+    }
+    prctl(PR_SET_CHILD_SUBREAPER, 1);
+}
 
-void signal_descendants(std::initializer_list<int> signals) {
-    signal_children(children_by_parent(), getpid(), signals);
+void signal_descendants(std::initializer_list<int> signals, bool spares_with_lock) {
+    signal_children(children_by_parent(), getpid(), signals, spares_with_lock);
 }
 
 } // namespace with_lock

@@ -5,10 +5,12 @@
 
 namespace with_lock {
 
-/// From now on this process adopts its orphaned descendants, so that signal_descendants() still finds them.
+/// From now on this process adopts its orphaned descendants, so that signal_descendants() still finds them. Throws
+/// std::runtime_error if there is no /proc in which to find them.
 void keep_descendants();
 
-/// Sends these signals to every process that descends from this one, whatever its group, session or terminal.
-void signal_descendants(std::initializer_list<int> signals);
+/// Sends these signals to every process that descends from this one, whatever its group, session or terminal. With
+/// `spares_with_lock`, not to those that run this same program.
+void signal_descendants(std::initializer_list<int> signals, bool spares_with_lock = false);
 
 } // namespace with_lock

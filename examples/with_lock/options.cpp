@@ -40,7 +40,8 @@ after half of that time. The same happens when with_lock is killed, when it stay
 for so long, and within a third of the ttl when somebody deletes the lock.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
 ended the command, that is ended too. with_lock runs as two processes: if both get KILL, nobody is
-left to end what the command has started.
+left to end what the command has started. Nor can it end another user's processes: write
+"sudo with_lock", not "with_lock KEY -- sudo".
 
 If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt
 before it exits. Another signal ends that.
@@ -100,8 +101,9 @@ command_line parse(int argc, char** argv) {
         "again on a machine whose clock is late.\nAlso if a signal keeps the command from running");
     app.add_flag("--fair")->description(
         "Does nothing: commands that wait are served in order anyway.\nNow and then a newcomer may get in before them");
-    auto* const shared = app.add_flag("-s,--shared", chosen.shared,
-                                      "Run beside other commands with --shared, but never beside one\nwithout it");
+    auto* const shared = app.add_flag(
+        "-s,--shared", chosen.shared,
+        "Run beside other commands with --shared or with --permits 2 or more,\nbut never beside any other");
     app.add_option("--permits", chosen.permits, "Run while fewer than N commands hold the lock")
         ->check(CLI::Range(std::int64_t{1}, std::int64_t{1'000'000'000}).description(""))
         ->type_name("N")

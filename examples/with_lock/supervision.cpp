@@ -141,7 +141,8 @@ void supervision::end_all() {
     while (waitpid(-1, nullptr, WNOHANG) >= 0) { // until there is no child
         const auto now = lease_clock::now();
         if (now >= kill_at) {
-            signal_descendants({SIGKILL}); // again and again: some may have been forked meanwhile
+            // Again and again: some may have been forked meanwhile. An inner with_lock gets the time to release its lock.
+            signal_descendants({SIGKILL}, now < std::max(begun, kill_at) + 2s);
         }
         if (now >= give_up_at) { // it may belong to another user, after sudo
             complain(chosen_, "a process of the command cannot be killed, and goes on WITHOUT THE LOCK");

@@ -226,6 +226,16 @@ signals)
     done
     [[ ! -e $folder/ran ]] || fail 'it ran without the lock'
     ;;
+nested)
+    # The outer one has to kill a step that ignores TERM. The inner one still releases its lock.
+    start_server
+    start --ttl 4s outer -- sh -c '"$@"; :' - "$with_lock" --ttl 1h job -- "${stubborn[@]}"
+    eventually there alive
+    kill -TERM "$pid"
+    ends 'a script with an inner with_lock' 143
+    gone "$(<"$folder/child")" || fail 'the step goes on'
+    lock_is_free || fail 'the inner lock is still taken'
+    ;;
 killed)
     start_server
     start_stubborn 9 # long enough for a busy machine to renew it until then
