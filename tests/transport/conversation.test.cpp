@@ -88,6 +88,24 @@ TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_
     }
 }
 
+TEST_F(Conversation, is_not_ready_for_a_quorum_until_a_refused_release_is_carried_out) {
+    open();
+    there.answer = [](const argv&) { return "-LOADING not yet\r\n"; };
+    wait(ask_to_release());
+    there.answer = [](const argv&) { return ":1\r\n"; };
+    EXPECT_EQ(with->ready({}), readiness::no);
+    EXPECT_EQ(with->last_error(), "it answers LOADING");
+    waiting_clock::time += 101ms;
+    EXPECT_EQ(with->ready({}), readiness::now);
+}
+
+TEST_F(Conversation, stays_ready_if_a_release_is_refused_because_of_its_key) {
+    open();
+    there.answer = [](const argv&) { return "-NOPERM not this key\r\n"; };
+    wait(ask_to_release());
+    EXPECT_EQ(with->ready({}), readiness::now);
+}
+
 TEST_F(Conversation, logs_in_again_after_its_login_has_expired) {
     open();
     there.answer = [&](const argv& words) {

@@ -116,8 +116,7 @@ public:
         auto whose = asked_.take(oldest);
         forget_releases(whose->sent_at);
         if (whose->is_release) {
-            is_demoted_ =
-                whose->coming.is_error() && protocol::remedy_for(whose->coming.text()) == protocol::remedy::reconnect;
+            refusal_ = whose->coming.is_error() ? protocol::temporary_code(whose->coming.text()) : std::string_view{};
         }
         if (whose->was_sent_early && !whose->coming.is_integer(1)) {
             // This release may have overtaken an older command on the previous connection. That connection is closed by now, so release again.
@@ -141,7 +140,9 @@ public:
     }
 
     /// True if the server has refused the latest release in a way that suggests that it is no longer the master.
-    bool is_demoted() const noexcept { return is_demoted_; }
+    bool is_demoted() const noexcept { return protocol::remedy_for(refusal_) == protocol::remedy::reconnect; }
+    /// The error code with which the server has refused the latest release for now, as long as that is still to be repeated; otherwise empty.
+    std::string_view refusal() const noexcept { return empty() && refused_.empty() ? std::string_view{} : refusal_; }
 
     // ---- errors
 
@@ -155,7 +156,7 @@ public:
         }
         out_.clear();
         gone_ = 0;
-        is_demoted_ = false;
+        refusal_ = {};
         const bool has_unanswered = !asked_.empty();
         are_kept_in_doubt_ = !kept_.empty();
         auto releases = std::move(refused_);
@@ -287,7 +288,7 @@ private:
     chain<question_type> asked_;     // sent, but not answered
     chain<question_type> refused_;   // releases to be sent again
     std::uint64_t searched_for_ = 0; // this stream has got all releases that were unsent
-    bool is_demoted_ = false;
+    std::string_view refusal_;       // of the latest release: a code from the table of errors
     bool keeps_releases_;
     chain<question_type> kept_; // carried out, but maybe unknown to the next master
     std::size_t kept_count_ = 0;
