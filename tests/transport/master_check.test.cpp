@@ -23,11 +23,10 @@ protected:
     MasterCheck() {
         to.find_by(
             [this, is_new = true](bool was_wrong, clock::time_point until, std::string&, bool&) mutable {
-                EXPECT_FALSE(was_wrong);
-                log += std::exchange(is_new, false) ? "ask" : "look";
+                log += std::exchange(is_new, false) ? was_wrong ? "ask others" : "ask" : "look";
                 log += until > clock::now() ? " and wait;" : ";";
                 test::run_step(meanwhile);
-                return answer;
+                return was_wrong ? answer_of_others : answer;
             },
             "mymaster");
         check.note_login(clock::now());
@@ -45,6 +44,7 @@ protected:
     calling_mutex<clock> mutex;
     master_check<clock> check{to};
     search_result answer{endpoint{}};
+    search_result answer_of_others{endpoint{}};
     std::function<void()> meanwhile;
     std::string log;
     bool has_moved = false;
@@ -85,6 +85,22 @@ TEST_F(MasterCheck, a_login_makes_earlier_questions_void) {
     EXPECT_FALSE(has_moved);
     after(500ms);
     EXPECT_TRUE(has_moved);
+}
+
+TEST_F(MasterCheck, asks_other_sentinels_before_it_follows_a_false_alarm_again) {
+    answer = {endpoint{.port = 7000}};
+    after(499ms);
+    EXPECT_EQ(after(1ms), "ask and wait;");
+    EXPECT_TRUE(has_moved);
+    check.note_login(clock::now()); // at the same master as before
+    for (const bool others_agree : {false, false, true}) {
+        answer_of_others = others_agree ? answer : answer_of_others;
+        after(499ms);
+        EXPECT_EQ(after(1ms), "ask and wait;");
+        EXPECT_FALSE(has_moved);
+        EXPECT_EQ(after(0ms), "ask others and wait;");
+        EXPECT_EQ(has_moved, others_agree);
+    }
 }
 
 } // namespace

@@ -34,6 +34,7 @@ public:
         ++logins_;
         master_ = session_.server();
         pending_ = nullptr;
+        asks_others_ = false;
         no_waiting_until_ = {};
         used_at_ = searched_at;
         doubt_until_ = {};
@@ -79,12 +80,13 @@ private:
         }
         const auto which = logins_;
         const auto begun_at = begun_at_; // another thread may begin a check meanwhile
+        const bool asks_others_now = asks_others_;
         search_result found;
         {
             const unlocked meanwhile{guard};
             std::string why;
             bool is_refused = false;
-            found = check(false, waits ? until : now, why, is_refused);
+            found = check(asks_others_now, waits ? until : now, why, is_refused);
         }
         if (which != logins_) {
             return false;
@@ -99,15 +101,31 @@ private:
         if (begun_at + longest >= doubt_until_) { // it began after the pause
             doubt_until_ = {};
         }
+        asks_others_ = false;
         if (!found.master) {
             return false;
         }
         no_waiting_until_ = {};
-        return found.master->host != master_.host || found.master->port != master_.port;
+        if (is_same(*found.master, master_)) {
+            return false;
+        }
+        // We have left the master for this server before, and came back. So its sentinel may be out of date.
+        if (is_same(*found.master, left_for_) && !asks_others_now) {
+            asks_others_ = true;
+            check_at_ = now;
+            return false;
+        }
+        left_for_ = *found.master;
+        return true;
+    }
+    static bool is_same(const endpoint& one, const endpoint& other) noexcept {
+        return one.host == other.host && one.port == other.port;
     }
 
     const session& session_;
-    endpoint master_; // a copy, because the thread that connects changes the session without the mutex
+    endpoint master_;          // a copy, because the thread that connects changes the session without the mutex
+    endpoint left_for_;        // the other master that a check has found last
+    bool asks_others_ = false; // the next check begins with another sentinel than the one that has answered last
     std::uint64_t logins_ = 0;
     time_point check_at_{};   // when to ask again, or to look for the answer
     session::finder pending_; // the sentinels have been asked, and have not answered yet
