@@ -243,6 +243,29 @@ INSTANTIATE_TEST_SUITE_P(
         return std::string{which.param == fate::silent ? "Silent" : which.param == fate::dead ? "Dead" : "Refusing"};
     });
 
+TEST(RedlockAdoption, writes_its_fencing_number_to_a_quorum) {
+    fleet servers{3};
+    masters_of masters{servers.urls(), patient_quorum};
+    redlock giver{masters, "r", {.fenced = true}};
+    redlock taker{masters, "r", {.fenced = true}};
+    giver.lock();
+    // Only this master has a number from a clock that is ahead. Its vote counts, because another one has none.
+    const auto ahead = giver.fence() + 60'000'000;
+    const auto token = giver.detach();
+    for (std::size_t i = 0; i < 2; ++i) {
+        servers.at(i).set("r", token, 30s);
+    }
+    servers.at(0).set("{r}:distlock.fence", std::to_string(ahead), 1h);
+    servers.at(2).set("r", "somebody's", 30s);
+    ASSERT_TRUE(taker.adopt(token));
+    EXPECT_EQ(taker.fence(), ahead);
+    taker.release();
+    servers.at(2).command({"DEL", "r"});
+    servers[0].kill9();
+    ASSERT_TRUE(giver.try_lock_for(patience));
+    EXPECT_GT(giver.fence(), ahead);
+}
+
 TEST_P(RedlockFaults, case_57_every_subset_of_five) {
     fleet servers{5};
     masters_of masters{servers.urls(), {.patience = 500ms}};
