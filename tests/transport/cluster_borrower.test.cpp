@@ -201,6 +201,17 @@ TEST_F(ClusterBorrower, a_release_waits_for_its_master_even_if_another_one_is_do
     EXPECT_EQ(lock.receive(no_deadline, ec), reply::integer(1));
 }
 
+TEST_F(ClusterBorrower, a_release_follows_a_redirection_even_if_an_earlier_one_was_refused) {
+    master = 4;
+    servers[4].answer = [](const test::resp::argv& words) {
+        return words[1] == "k" ? "-ASK 7629 n:5\r\n" : "-TRYAGAIN the slot is moving\r\n";
+    };
+    servers[4].delay = 1ms;
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "several"}, no_deadline, ec);
+    lock.entrust(del, no_deadline, ec);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+}
+
 TEST_F(ClusterBorrower, many_releases_for_a_dead_master_cost_no_more_connects_than_one) {
     master = 5;
     servers[5].connecting = stream::progress::failed;

@@ -95,13 +95,13 @@ public:
     /// master has left an earlier release unanswered.
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         const auto slot = slot_of_all(argv);
-        const auto until = slot && here().has_releases_at(*slot) ? Clock::now() : deadline;
+        const auto until = slot && here().is_silent_at(*slot) ? Clock::now() : deadline;
         constexpr std::chrono::milliseconds moment{500};
         const auto enough = std::min(until, Clock::now() + here().longest_search() + moment);
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
         if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
-            here().keep(argv, last_slot_);
+            here().keep(argv, last_slot_, !trouble);
         }
         posted_.push_back({.answer = std::move(answer), .ec = trouble});
         ++sent_;

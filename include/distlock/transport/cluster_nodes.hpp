@@ -163,21 +163,22 @@ public:
 
     // ---- releases
 
-    /// Keeps a release that was not answered and that no thread waits for. It is sent to its slot's master until one answers.
-    void keep(std::span<const std::string_view> argv, std::uint16_t slot) {
+    /// Keeps a release that was refused or not answered, and that no thread waits for. It is sent to its slot's master until one carries it out.
+    void keep(std::span<const std::string_view> argv, std::uint16_t slot, bool was_answered) {
         const std::lock_guard guard{monitor_};
-        releases_.push_back({{argv.begin(), argv.end()}, slot, Clock::now()});
+        releases_.push_back({{argv.begin(), argv.end()}, slot, was_answered, Clock::now()});
         has_releases_ = true;
     }
     bool has_releases() const noexcept { return has_releases_; }
-    /// True if releases are kept for this slot's master. It has not answered, so it is no use to wait for it again.
-    bool has_releases_at(std::uint16_t slot) {
+    /// True if this slot's master has left a kept release unanswered. Then it is no use to wait for it again.
+    bool is_silent_at(std::uint16_t slot) {
         if (!has_releases_) {
             return false;
         }
         const std::lock_guard guard{monitor_};
-        return std::ranges::any_of(releases_,
-                                   [&](const release& each) { return masters_[each.slot] == masters_[slot]; });
+        return std::ranges::any_of(releases_, [&](const release& each) {
+            return !each.was_answered && masters_[each.slot] == masters_[slot];
+        });
     }
     /// Sends kept releases and reads their replies, without waiting.
     void see_to_releases() {
@@ -221,6 +222,7 @@ private:
     struct release {
         std::vector<std::string> argv;
         std::uint16_t slot;
+        bool was_answered;
         time_point kept_at;
         time_point asked_at{};
         const node* to = nullptr;     // that was asked
