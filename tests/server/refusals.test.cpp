@@ -109,6 +109,27 @@ TEST_F(Refusals, OutOfMemory) {
     EXPECT_TRUE(lock.try_lock());
 }
 
+TEST_F(Refusals, AFencedLockIsAdoptedWithoutMemory) {
+    hiredis_connection conn{server().url_unix()};
+    lock_type giver{conn, "k", {.ttl = 1min, .fenced = true}};
+    lock_type taker{conn, "k", {.ttl = 2min, .fenced = true}};
+    giver.lock();
+    ask({"CONFIG", "SET", "maxmemory", "1"});
+    std::error_code ec;
+    EXPECT_TRUE(taker.adopt(giver.detach(), ec)) << taker.last_error();
+    ask({"CONFIG", "SET", "maxmemory", "0"});
+}
+
+TEST_F(Refusals, MinHoldNeedsNoRightToPexpire) {
+    const redis_server strict;
+    strict.connect_admin().command({"ACL", "SETUSER", "default", "-pexpire"});
+    hiredis_connection conn{strict.url_unix()};
+    lock_type lock{conn, "k", {.ttl = 1min, .min_hold = 30s}};
+    lock.lock();
+    std::error_code ec;
+    EXPECT_EQ(lock.release(ec), release_outcome::released) << lock.last_error();
+}
+
 TEST_F(Refusals, ReadOnlyReplica) {
     redis_server demoted;
     hiredis_connection conn{demoted.url_unix()};
