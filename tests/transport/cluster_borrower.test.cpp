@@ -212,6 +212,21 @@ TEST_F(ClusterBorrower, a_release_follows_a_redirection_even_if_an_earlier_one_w
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
 }
 
+TEST_F(ClusterBorrower, nodes_that_have_left_are_asked_last_for_the_slot_map) {
+    for (master = 0; master < 6; ++master) { // each replaces the one before it
+        lock.doubt_master();
+        ASSERT_TRUE(is_served());
+    }
+    master = 5;
+    for (std::size_t i = 0; i < 5; ++i) {
+        servers.at(i).is_silent = true;
+    }
+    for (int i = 0; i < 3; ++i) {
+        lock.doubt_master();
+        EXPECT_EQ(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 0s);
+    }
+}
+
 TEST_F(ClusterBorrower, many_releases_for_a_dead_master_cost_no_more_connects_than_one) {
     master = 5;
     servers[5].connecting = stream::progress::failed;

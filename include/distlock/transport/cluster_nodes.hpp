@@ -24,6 +24,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <span>
 #include <stop_token>
 #include <string>
@@ -153,7 +154,8 @@ public:
         is_stale_ = is_stale_ || !is_known;
         if (is_known && masters_[slot] == before) {
             // That node may be cut off, and out of date. So a majority takes turns; those that have failed stay at the end.
-            std::rotate(sources_.begin(), sources_.begin() + 1, sources_.begin() + std::ssize(sources_) / 2 + 1);
+            std::rotate(sources_.begin(), sources_.begin() + 1,
+                        sources_.begin() + (std::ssize(sources_) - departed_) / 2 + 1);
         }
         if (!is_known || masters_[slot] == nullptr) {
             why = std::move(reason);
@@ -277,23 +279,31 @@ private:
             return false;
         }
         std::vector<const node*> masters(slots_of_a_cluster);
+        std::set<const node*> listed;
         for (const auto& each : ranges) {
             std::fill(masters.begin() + each.first, masters.begin() + each.last + 1, &at(each.master));
+            listed.insert(masters[each.first]);
         }
         for (const auto& each : ranges) { // if all masters fail, only these can name the next ones
             for (const auto& replica : each.replicas) {
-                at(replica);
+                listed.insert(&at(replica));
             }
         }
         const std::lock_guard guard{monitor_};
+        // Nodes that have left the cluster may outnumber the others, and their addresses may be silent. So they are asked last.
+        ever_listed_.insert(listed.begin(), listed.end());
+        const auto is_present = [&](const node* each) { return listed.contains(each) || !ever_listed_.contains(each); };
+        departed_ = sources_.end() - std::stable_partition(sources_.begin(), sources_.end(), is_present);
         masters_ = std::move(masters);
         return true;
     }
 
     const std::function<session(const node_address&)> reach_;
     typename Clock::monitor monitor_;
-    std::map<std::string, node> all_;  // by host:port; nodes that left the cluster stay, as they are few
-    std::vector<const node*> sources_; // all nodes, in the order in which they are asked for the slot map
+    std::map<std::string, node> all_;   // by host:port; nodes that left the cluster stay, as they are few
+    std::vector<const node*> sources_;  // all nodes, in the order in which they are asked for the slot map
+    std::set<const node*> ever_listed_; // by a slot map
+    std::ptrdiff_t departed_ = 0;       // how many of those the latest one does not list
     std::atomic<const node*> newest_{nullptr};
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
