@@ -156,7 +156,7 @@ TEST_F(Exchange, optional_members_are_optional) {
 
 TEST_F(Exchange, a_plain_transport_never_moves_and_has_no_releases_to_settle) {
     EXPECT_FALSE(way.may_move());
-    EXPECT_FALSE(way.has_moved());
+    EXPECT_FALSE(way.has_moved({}));
     EXPECT_TRUE(way.settle_releases(deadline));
 }
 

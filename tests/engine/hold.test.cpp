@@ -169,5 +169,23 @@ TEST(Hold, the_longest_ttl_begins_anew_with_each_hold) {
     EXPECT_EQ(it.longest_ttl(), 10s);
 }
 
+TEST(HoldOverStreams, an_extension_is_pending_until_a_later_one_is_confirmed_over_the_same_stream) {
+    const auto is_pending = [](std::initializer_list<std::uint64_t> unanswered, std::uint64_t confirmed) {
+        detail::hold held;
+        held.grant({}, {}, 10s);
+        for (const auto stream : unanswered) {
+            held.extension_unknown({}, 10s, stream);
+        }
+        held.extend({}, 10s, confirmed);
+        return held.extension_pending();
+    };
+    EXPECT_FALSE(is_pending({1}, 1));
+    EXPECT_FALSE(is_pending({2, 2}, 2));
+    EXPECT_TRUE(is_pending({1}, 2));
+    EXPECT_TRUE(is_pending({1, 2}, 2));
+    EXPECT_TRUE(is_pending({0, 1}, 1)) << "the owner's extension may have gone over another connection";
+    EXPECT_TRUE(is_pending({0}, 0));
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -139,7 +139,7 @@ TEST_F(RenewalBatchPipelined, without_memory_drops_the_stream_and_only_unanswere
 // ---- one after the other
 
 struct blocking_server : scripted_connection {
-    static bool has_moved() { run_out_of_memory(); }
+    static bool has_moved(lease_clock::time_point) { run_out_of_memory(); }
     static bool settle_releases(time_point) { run_out_of_memory(); }
 };
 using RenewalBatchInTurn = batch_test<blocking_server>;
@@ -174,7 +174,7 @@ TEST_F(RenewalBatchInTurn, without_memory_the_current_renewal_is_pending) {
 }
 
 TEST_F(RenewalBatchInTurn, without_memory_no_master_has_moved_and_no_release_is_settled) {
-    EXPECT_FALSE(batch.has_moved());
+    EXPECT_FALSE(batch.has_moved({}));
     EXPECT_FALSE(batch.settle_releases(begun + 1s));
 }
 

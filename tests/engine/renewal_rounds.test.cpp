@@ -55,7 +55,8 @@ struct timed_server {
     void obey(const std::stop_token* which) { stop = which; }
 
     bool may_move() const { return has_sentinels; }
-    bool has_moved() {
+    bool has_moved(time_point until) {
+        look_limits.push_back((until - lockstep_clock::now()) / 1ms);
         EXPECT_FALSE(lockstep_clock::is_locked);
         looks.push_back(elapsed_ms());
         return std::exchange(has_new_master, false);
@@ -75,7 +76,7 @@ struct timed_server {
 
     strings renewals;
     times limits; // how long each renewal was allowed to take
-    times looks, settlings, settling_limits;
+    times looks, look_limits, settlings, settling_limits;
     const std::stop_token* stop = nullptr;
 };
 
@@ -447,6 +448,13 @@ TEST_F(RenewalRounds, look_for_a_new_master_twice_a_second_while_there_are_lease
     EXPECT_EQ(server.looks, (times{0, 500, 1000}));
     EXPECT_EQ(server.renewals, strings{});
     EXPECT_EQ(lockstep_clock::last_timer, time_point::max());
+}
+
+TEST_F(RenewalRounds, wait_for_the_sentinels_only_until_a_lease_needs_attention) {
+    server.has_sentinels = true;
+    add("a");
+    run_until(700ms);
+    EXPECT_EQ(server.look_limits, (times{10'000, 9'500}));
 }
 
 TEST_F(RenewalRounds, sleep_until_the_next_renewal_without_sentinels) {

@@ -568,5 +568,18 @@ TEST_F(Watchdog, a_callback_cannot_use_a_lock_that_is_being_destroyed) {
     EXPECT_EQ(user.ec, errc::invalid_argument);
 }
 
+TEST_F(Watchdog, a_renewal_that_it_has_given_up_does_not_prevent_a_hand_over_for_good) {
+    connection_type patient{url, {.command_timeout = 10s}};
+    watchdog_type calm{patient};
+    lock_type lock{redis, "k", {.ttl = 9s, .watchdog = &calm}};
+    lock.lock();
+    ask({"CLIENT", "PAUSE", "20000", "WRITE"});
+    EXPECT_TRUE(eventually([&] { return calm.count().misses > 0; }));
+    ask({"CLIENT", "UNPAUSE"});
+    ASSERT_TRUE(eventually([&] { return calm.count().renewals > 0; }));
+    std::error_code ec;
+    EXPECT_NE(lock.detach(ec), "") << lock.last_error();
+}
+
 } // namespace
 } // namespace distlock::test

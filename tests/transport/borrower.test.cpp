@@ -402,6 +402,24 @@ TEST_F(Borrower, keeps_the_connection_of_a_blocking_command_unless_the_reply_is_
     EXPECT_EQ(there.closes, 1);
 }
 
+TEST_F(Borrower, leaves_the_wrong_server_only_after_the_replies_to_other_threads) {
+    there.answer = [&](const argv& words) {
+        return there.streams > 1 ? ":1\r\n" : words[0] == "PING" ? "-READONLY a replica\r\n" : "";
+    };
+    transport other{access};
+    lock.send(ping, in(1s), ec);
+    other.send(std::array<std::string_view, 2>{"GET", "k"}, in(1s), ec);
+    EXPECT_TRUE(lock.receive(in(1s), ec).is_error());
+    lock.drop();
+    lock.send(ping, in(1s), ec);
+    EXPECT_EQ(there.heard.size(), 2U) << "nothing more is sent there";
+    there.answers[1] += "-READONLY a replica\r\n";
+    EXPECT_TRUE(other.receive(in(1s), ec).is_error());
+    EXPECT_FALSE(ec);
+    EXPECT_EQ(lock.receive(in(1s), ec), reply::integer(1));
+    EXPECT_EQ(there.streams, 2);
+}
+
 TEST_F(Borrower, closes_a_connection_that_it_cannot_unblock) {
     const auto stranger = test::resp::encode(reply::string("id=1 addr=elsewhere:1 laddr=b:1"));
     const auto idle = test::resp::encode(reply::string("id=1 addr=a:1 laddr=b:1 flags=N db=0"));
@@ -529,21 +547,21 @@ TEST_F(Borrower, reports_each_move_of_the_master_once) {
     EXPECT_EQ(moving.address(), "mymaster at 127.0.0.1:6379");
     master.port = 7000;
     waiting_clock::time += 1s;
-    EXPECT_TRUE(moving.has_moved());
+    EXPECT_TRUE(moving.has_moved(in(1h)));
     moving.execute(ping, in(1s), ec);
-    EXPECT_FALSE(moving.has_moved());
+    EXPECT_FALSE(moving.has_moved(in(1h)));
     EXPECT_EQ(moving.address(), "mymaster at 127.0.0.1:7000");
 }
 
 TEST_F(Borrower, the_master_may_have_moved_while_there_was_no_connection) {
     transport moving{through_sentinels()};
-    EXPECT_TRUE(moving.has_moved());
+    EXPECT_TRUE(moving.has_moved(in(1h)));
     moving.execute(ping, in(1s), ec);
-    EXPECT_FALSE(moving.has_moved());
+    EXPECT_FALSE(moving.has_moved(in(1h)));
     moving.drop();
     moving.execute(ping, in(1s), ec);
-    EXPECT_TRUE(moving.has_moved());
-    EXPECT_FALSE(moving.has_moved());
+    EXPECT_TRUE(moving.has_moved(in(1h)));
+    EXPECT_FALSE(moving.has_moved(in(1h)));
 }
 
 // ---- forks

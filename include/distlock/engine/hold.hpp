@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <atomic>
 #include <chrono>
+#include <cstdint>
 #include <mutex>
 #include <optional>
 #include <stop_token>
@@ -63,14 +64,19 @@ public:
     }
 
     /// The extension to `ttl` that was sent at `sent` is confirmed.
-    void extend(time_point sent, milliseconds ttl) noexcept {
+    void extend(time_point sent, milliseconds ttl, std::uint64_t stream = 0) noexcept {
+        if (stream != 0 && stream == pending_on_) {
+            shortest_pending_ = milliseconds::max();
+        }
         valid_until_ = validity(sent, std::min(ttl, shortest_pending_));
         is_unanswered_ = false;
     }
 
     /// There was no reply to the extension to `ttl` that was sent at `sent`. The server may apply it now or at any later time, so from
-    /// now on a confirmed extension counts for `ttl` at most.
-    void extension_unknown(time_point sent, milliseconds ttl) noexcept {
+    /// now on a confirmed extension counts for `ttl` at most. That ends when one is confirmed over the same stream: the server has run
+    /// what came before. `stream` is the number of the watchdog's stream before it sent the one, and after the other was confirmed; or 0.
+    void extension_unknown(time_point sent, milliseconds ttl, std::uint64_t stream = 0) noexcept {
+        pending_on_ = !extension_pending() || pending_on_ == stream ? stream : 0;
         shortest_pending_ = std::min(shortest_pending_, ttl);
         valid_until_ = std::min(valid_until(), validity(sent, ttl));
         is_unanswered_ = true;
@@ -135,6 +141,7 @@ public:
 private:
     time_point granted_at_{};
     milliseconds shortest_pending_ = milliseconds::max();
+    std::uint64_t pending_on_ = 0; // the stream of all unanswered extensions; 0 if it is unknown, or there are several
     milliseconds longest_ttl_{0};
     // Atomic, because the owner may read them while a watchdog renews the lease, or while the owner's event loop releases it.
     std::atomic<bool> active_{false};

@@ -148,15 +148,15 @@ public:
         return true;
     }
 
-    /// (B) Handles the reply to the last command written.
-    result answered(const reply& answer, time_point now) {
+    /// (B) Handles the reply to the last command written. For `stream`, see hold::extension_unknown().
+    result answered(const reply& answer, time_point now, std::uint64_t stream = 0) {
         switch (protocol::exclusive::compared(answer)) {
         case protocol::verdict::yes:
             if (now >= before_) { // too late: the owner may have seen the lease expire
                 loss_ = loss_reason::expired;
                 return result::missed;
             }
-            hold_.extend(sent_, ttl_);
+            hold_.extend(sent_, ttl_, stream);
             next_ = ends_ - (sent_ + ttl_) < milliseconds{1} // max_hold allows no further renewal
                         ? time_point::max()
                         : sent_ + lease_clock::duration{std::min(options_.ttl, hold_.longest_promise())} / 3;
@@ -181,11 +181,11 @@ public:
     }
 
     /// (B) Called if there is no reply. The renewal was not sent (errc::unreachable), or may have been applied (any other error).
-    void failed(std::error_code why, time_point now) {
+    void failed(std::error_code why, time_point now, std::uint64_t stream = 0) {
         if (why == errc::unreachable) {
             hold_.extension_failed(before_, true);
         } else {
-            hold_.extension_unknown(sent_, ttl_);
+            hold_.extension_unknown(sent_, ttl_, stream);
         }
         try_again(now);
     }

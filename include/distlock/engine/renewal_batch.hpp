@@ -54,9 +54,9 @@ public:
     /// Whether another server may take over without breaking our connection, as it can with sentinels.
     bool may_move() const noexcept { return server_.may_move(); }
     /// Asks the sentinels whether another server has taken over since the last call.
-    bool has_moved() {
+    bool has_moved(time_point until) {
         try {
-            return server_.has_moved();
+            return server_.has_moved(until);
         } catch (const std::exception&) { // out of memory: ask again later
             return false;
         }
@@ -78,6 +78,7 @@ public:
         hurry_ = std::move(hurry);
         result_ = {};
         try {
+            stream_ = server_.next_stream();
             if constexpr (exchange<Conn>::can_overlap) {
                 ask_side_by_side(all);
             } else if constexpr (exchange<Conn>::pipelined) {
@@ -198,9 +199,10 @@ private:
     }
 
     void answered(entry& each, const reply& answer, exchange<Conn>& over) {
+        const auto stream = over.next_stream();
         each.is_asked = false;
         each.of->held_others_up = false;
-        switch (each.of->lease.answered(answer, Clock::now())) {
+        switch (each.of->lease.answered(answer, Clock::now(), stream)) {
         case renewal::result::renewed:
             ++result_.confirmed;
             return;
@@ -217,7 +219,7 @@ private:
         const auto now = Clock::now();
         // With one server, no lease is more to blame than any other.
         each.of->held_others_up = !exchange<Conn>::has_one_server && now - asked_at_ >= worth_noticing;
-        each.of->lease.failed(why, now);
+        each.of->lease.failed(why, now, stream_);
         ++result_.missed;
     }
 
@@ -236,7 +238,8 @@ private:
     const typename exchange<Conn>::stoppable until_hurried_{server_, hurry_};
     std::deque<ballot_for_one> ballots_; // as many as were needed at once so far
     time_point deadline_{};
-    time_point asked_at_{}; // when the current exchange began
+    time_point asked_at_{};    // when the current exchange began
+    std::uint64_t stream_ = 0; // exchange::next_stream() when the batch began
     result result_;
 };
 

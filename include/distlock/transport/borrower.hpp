@@ -8,6 +8,7 @@
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/error.hpp"
+#include "distlock/protocol/server_errors.hpp"
 #include "distlock/protocol/takes_a_lock.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/client_identity.hpp"
@@ -245,12 +246,12 @@ public:
     crowds<Clock>& waiting() { return here().waiting; }
 
     /// Closes the connection that brought the last reply, unless it has been closed already.
-    void drop() { common().drop(stream_); }
+    void drop() { common().drop(stream_, is_wrong_server_); }
     /// See exchange. Asks the sentinels.
     /// @{
     bool may_move() const noexcept { return of_->to.moves(); }
-    bool has_moved() {
-        const auto found = common().next_stream(Clock::now() + command_timeout());
+    bool has_moved(time_point until) {
+        const auto found = common().next_stream(std::min(until, Clock::now() + command_timeout()));
         return std::exchange(expected_stream_, found) != found || !common().is_open();
     }
     /// @}
@@ -263,6 +264,8 @@ public:
 
     /// Sends ASKING in front of the next command, because the cluster is moving its slot to this server (ASK).
     void ask_before_next() noexcept { is_asking_ = true; }
+    /// See exchange.
+    std::uint64_t next_stream() { return common().next_stream({}); }
     bool is_open() { return common().is_open(); }
 
 private:
@@ -320,6 +323,7 @@ private:
             ec = errc::unknown_outcome;
             reason_ = "no reply in time";
         }
+        is_wrong_server_ = answer.is_error() && protocol::remedy_for(answer.text()) == protocol::remedy::reconnect;
         constexpr std::size_t most = 4;
         if (spare_.size() < most) {
             spare_.push_back(asked);
@@ -428,6 +432,7 @@ private:
     const access of_;
     process_mark process_{}; // the process that has used this object last
     bool is_asking_ = false;
+    bool is_wrong_server_ = false; // the last reply says so
     const std::stop_token* stop_ = nullptr;
     typename conversation<Clock>::bell bell_ = std::make_shared<sleeper<Clock>>();
     std::vector<handle> posted_; // sent, but their replies have not been received
