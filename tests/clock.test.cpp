@@ -1,12 +1,18 @@
 // SPDX-License-Identifier: MIT
 #include "distlock/clock.hpp"
 
+#include "support/eventually.hpp"
+#include "support/in_a_fork.hpp"
+
 #include <gtest/gtest.h>
 
 #include <algorithm>
 #include <array>
+#include <atomic>
 #include <chrono>
 #include <cstddef>
+#include <mutex>
+#include <optional>
 #include <set>
 #include <span>
 #include <stop_token>
@@ -102,6 +108,24 @@ TEST(LeaseClock, fills_the_whole_of_a_large_span) {
     }
     EXPECT_GT(std::count(met.begin(), met.end(), true), 200); // 2048 draws miss 0.1 of the 256 values on average
     lease_clock::random_octets({});
+}
+
+TEST(LeaseClock, a_forked_child_can_destroy_a_monitor_at_which_a_thread_of_its_parent_sleeps) {
+    std::optional<lease_clock::monitor> monitor{std::in_place};
+    std::atomic<bool> sleeps{false};
+    const std::jthread sleeper{[&](const std::stop_token& stop) {
+        const std::lock_guard guard{*monitor};
+        for (sleeps = true; !stop.stop_requested();) {
+            monitor->wait_until(lease_clock::time_point::max());
+        }
+    }};
+    ASSERT_TRUE(test::eventually([&] { return sleeps.load(); }));
+    EXPECT_EQ(test::in_a_fork([&] {
+                  ::alarm(10);
+                  monitor.reset();
+                  return 0;
+              }),
+              0);
 }
 
 } // namespace

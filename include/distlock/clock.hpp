@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/detail/fork.hpp"
 #include "distlock/detail/needs_cxx20.hpp"
 #include "distlock/detail/system.hpp"
 
@@ -96,8 +97,10 @@ struct lease_clock {
         monitor(const monitor&) = delete;
         monitor& operator=(const monitor&) = delete;
         ~monitor() {
-            ::pthread_cond_destroy(&called_);
-            ::pthread_mutex_destroy(&mutex_);
+            if (process_.is_current()) { // in a forked child, glibc would wait for the parent's sleeping threads
+                ::pthread_cond_destroy(&called_);
+                ::pthread_mutex_destroy(&mutex_);
+            }
         }
 
         /// As a mutex.
@@ -120,6 +123,7 @@ struct lease_clock {
     private:
         pthread_mutex_t mutex_ = PTHREAD_MUTEX_INITIALIZER;
         pthread_cond_t called_{};
+        detail::process_mark process_{};
     };
 
     /// A thread that runs `body(with)` at once. All signals are blocked in it, because they are for the program's own
