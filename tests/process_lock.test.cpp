@@ -19,6 +19,7 @@
 #include <system_error>
 #include <thread>
 #include <type_traits>
+#include <utility>
 #include <vector>
 
 namespace distlock::test {
@@ -528,6 +529,32 @@ TEST_F(ProcessLockBehindACommand, a_stop_ends_the_wait_for_the_answer) {
     manual_clock::at(62ms, [&] { stop.request_stop(); });
     EXPECT_EQ(error_of_a_wait(50ms, stop.get_token()), errc::cancelled);
     EXPECT_EQ(manual_clock::elapsed(), 62ms);
+}
+
+TEST(ProcessLockCallbacks, one_that_unlocks_while_the_lock_changes_hands_does_not_end_the_turn) {
+    struct losing_lock : fake_lock {
+        lease_clock::duration remaining() const noexcept {
+            on_loss();
+            return fake_lock::remaining();
+        }
+        std::function<void()> on_loss;
+    } wrapped;
+    process_lock shared{wrapped};
+    int calls = 0;
+    bool is_inside = false;
+    wrapped.on_loss = [&] {
+        if (!std::exchange(is_inside, true)) {
+            ++calls;
+            shared.unlock();
+            std::jthread{[&] { EXPECT_FALSE(shared.try_lock()); }};
+            is_inside = false;
+        }
+    };
+    shared.lock();
+    EXPECT_GT(std::exchange(calls, 0), 0);
+    shared.unlock();
+    EXPECT_GT(calls, 0);
+    EXPECT_EQ(wrapped.released, 1);
 }
 
 } // namespace

@@ -18,6 +18,7 @@
 #include <concepts>
 #include <cstdint>
 #include <limits>
+#include <memory>
 #include <optional>
 #include <stop_token>
 #include <string>
@@ -54,7 +55,8 @@ struct pass_options {
 ///
 /// A running thread may take the free lock before a thread that has waited for less than 2 ms. Otherwise it is first come, first
 /// served. Every thread that gets the lock has at least half of the lease left (see pass_options::need); if less is left, the lease is
-/// released and the thread acquires a new one. With a fencing number or a min_hold, each thread acquires a lease of its own.
+/// released and the thread acquires a new one. With a fencing number or a min_hold, each thread acquires a lease of its own. A
+/// max_hold counts for all threads that pass one lease on, so keep pass_options::longest_run far below it.
 ///
 /// Any thread may call any member. The thread that locked the lock owns it: only that thread can unlock it, and it must do so before it
 /// ends, as with a std::mutex. Use the wrapped lock only through this object; the same goes for its connection, unless all threads can
@@ -112,17 +114,17 @@ public:
     /// thread does not own the lock.
     void unlock() noexcept {
         base::note_unlock();
-        if (!turn_.is_mine()) {
+        if (!may_let_go()) {
             return;
         }
-        if (may_stay()) {
+        if (undisturbed([this] { return may_stay(); })) {
             ++passes_; // first, because after pass_on() it belongs to the next thread
             if (turn_.pass_on()) {
                 return;
             }
         }
         left_at_ = Clock::now();
-        lock_.unlock();
+        undisturbed([this] { lock_.unlock(); });
         turn_.end();
     }
 
@@ -130,22 +132,22 @@ public:
     /// The caller does not own the lock afterwards, whatever the answer is. After `unknown` the key is freed by the next thread
     /// that locks, or by the ttl. Fails with std::errc::operation_not_permitted if the calling thread does not own the lock.
     release_outcome release() {
-        if (!turn_.is_mine()) {
+        if (!may_let_go()) {
             throw std::system_error{not_ours(), "release " + detail::in_quotes(key())};
         }
         const end_of_turn after{*this};
         left_at_ = Clock::now();
-        return outcome_of(lock_.release());
+        return undisturbed([this] { return outcome_of(lock_.release()); });
     }
     /// The same with an error code.
     release_outcome release(std::error_code& ec) {
-        if (!turn_.is_mine()) {
+        if (!may_let_go()) {
             ec = not_ours();
             return release_outcome::unknown;
         }
         const end_of_turn after{*this};
         left_at_ = Clock::now();
-        return outcome_of(lock_.release(ec));
+        return undisturbed([&] { return outcome_of(lock_.release(ec)); });
     }
 
     /// As Lock::extend(). Fails with std::errc::operation_not_permitted if the calling thread does not own the lock.
@@ -196,6 +198,16 @@ private:
         }
     };
 
+    /// Runs a step of taking or leaving the lock. It may notice a loss and run a callback that unlocks too. That must not end the turn meanwhile.
+    template <class Step>
+    auto undisturbed(Step step) {
+        const auto reset = [](bool* flag) { *flag = false; };
+        const std::unique_ptr<bool, decltype(reset)> guard{&is_changing_hands_, reset};
+        is_changing_hands_ = true;
+        return step();
+    }
+    bool may_let_go() const noexcept { return turn_.is_mine() && !is_changing_hands_; }
+
     /// A recursive_lock returns an optional.
     static release_outcome outcome_of(std::optional<release_outcome> its) noexcept {
         return its.value_or(release_outcome::unknown);
@@ -214,7 +226,9 @@ private:
             ec = std::make_error_code(std::errc::resource_deadlock_would_occur);
             complaint = "this thread already owns the lock";
         } else if (!stop.stop_requested() && (turn_.is_mine() || turn_.take(limit, stop))) {
-            return enter(limit, stop, begun, outages, ec, why);
+            end_of_turn unless_acquired{*this};
+            unless_acquired.is_due = !undisturbed([&] { return enter(limit, stop, begun, outages, ec, why); });
+            return !unless_acquired.is_due;
         } else if (const bool is_outage = outages_.covers_wait(lock_, begun, limit.waits, stop);
                    stop.stop_requested()) {
             ec = errc::cancelled;
@@ -243,7 +257,6 @@ private:
         if (lock_.remaining() > need_) {
             return true;
         }
-        end_of_turn unless_acquired{*this};
         const bool has_patience = limit.waits && !limit.deadline;
         if (has_patience && outages_.has_given_up_since(outages)) {
             return fail_like_others(outages_.error(), ec, why);
@@ -270,7 +283,6 @@ private:
             turn_.prefer_patient();
             return false;
         }
-        unless_acquired.is_due = false;
         passes_ = 0;
         need_ = options_.need > options_.need.zero() ? duration{options_.need} : lock_.remaining() / 2;
         if (const auto now = Clock::now(); now - left_at_ >= time_for_others()) {
@@ -318,10 +330,11 @@ private:
     detail::turn<Clock> turn_;
     detail::outages<Clock> outages_{detail::reason_of(lock_, {})};
     // Only the thread whose turn it is uses the lock and these members.
-    std::uint32_t passes_ = 0; // how often this lease was passed on
-    duration need_{0};         // with less than this left, the lease is not passed on
-    time_point run_began_{};   // since then other processes have had no chance
-    time_point left_at_{};     // when the lock was last released
+    bool is_changing_hands_ = false; // see undisturbed()
+    std::uint32_t passes_ = 0;       // how often this lease was passed on
+    duration need_{0};               // with less than this left, the lease is not passed on
+    time_point run_began_{};         // since then other processes have had no chance
+    time_point left_at_{};           // when the lock was last released
     time_point in_line_since_{};
     time_point gave_up_at_ = time_point::min(); // if the last thread that asked did not get the lock
 };
