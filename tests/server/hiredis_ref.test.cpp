@@ -111,6 +111,19 @@ TEST_F(HiredisRef, AServerThatIsNoMasterEndsTheWaitAndTheProgramHasToReconnect) 
     EXPECT_NE(ours->err, 0);
 }
 
+TEST_F(HiredisRef, DoesNotUseADescriptorThatItsContextHasGivenUp) {
+    const auto ours = open();
+    const auto other = open();
+    hiredis_ref redis{ours.get()};
+    redis_lock lock{redis, "k"};
+    std::swap(ours->fd, other->fd); // as after redisReconnect(), when the next connection gets the old number
+    std::error_code ec;
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_NE(lock.last_error().find("call reset()"), std::string::npos) << lock.last_error();
+    redis.reset(ours.get());
+    EXPECT_TRUE(lock.try_lock());
+}
+
 TEST_F(HiredisRef, TheCheckForASharedWatchdogFollowsAReset) {
     const auto first = open();
     const auto second = open();
