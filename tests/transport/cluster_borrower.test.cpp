@@ -227,6 +227,18 @@ TEST_F(ClusterBorrower, nodes_that_have_left_are_asked_last_for_the_slot_map) {
     }
 }
 
+TEST_F(ClusterBorrower, a_release_is_kept_for_as_long_as_the_cluster_is_down) {
+    master = 5;
+    servers[5].answer = [map = servers[0].answer](const test::resp::argv& words) {
+        return words[0] == "CLUSTER" ? map(words) : "-CLUSTERDOWN The cluster is down\r\n";
+    };
+    lock.entrust(del, no_deadline, ec);
+    for (int i = 0; i < 10; ++i) {
+        test::waiting_clock::time += 1min;
+        EXPECT_FALSE(lock.settle_releases(no_deadline));
+    }
+}
+
 TEST_F(ClusterBorrower, many_releases_for_a_dead_master_cost_no_more_connects_than_one) {
     master = 5;
     servers[5].connecting = stream::progress::failed;

@@ -185,7 +185,7 @@ public:
     /// Sends kept releases and reads their replies, without waiting.
     void see_to_releases() {
         constexpr std::chrono::milliseconds calm{100};
-        constexpr std::chrono::minutes longest{1}; // for a release that the server keeps refusing
+        constexpr std::chrono::minutes longest{1}; // for a release that the server refuses for good
         if (!has_releases_) {
             return;
         }
@@ -199,7 +199,10 @@ public:
             }
             if (each.asked && each.asked->is_settled()) {
                 const auto& answer = each.asked->answer;
-                if (!each.asked->ec && (!answer.is_error() || now - each.kept_at > longest)) {
+                const bool is_hopeless = now - each.kept_at > longest &&
+                                         protocol::temporary_code(answer.text()).empty() &&
+                                         !slot_redirection_in(answer.text(), each.to->address.host);
+                if (!each.asked->ec && (!answer.is_error() || is_hopeless)) {
                     return true;
                 }
                 if (const auto moving = slot_redirection_in(answer.text(), each.to->address.host);
