@@ -9,6 +9,7 @@
 
 #include <distlock/hiredis.hpp>
 #include <distlock/inspect.hpp>
+#include <distlock/pool.hpp>
 #include <distlock/process_lock.hpp>
 #include <distlock/redis_lock.hpp>
 #include <distlock/redlock.hpp>
@@ -242,6 +243,8 @@ INSTANTIATE_TEST_SUITE_P(
     Fates, RedlockFaults, ::testing::Values(fate::silent, fate::dead, fate::refusing), [](const auto& which) {
         return std::string{which.param == fate::silent ? "Silent" : which.param == fate::dead ? "Dead" : "Refusing"};
     });
+
+static_assert(parallel_connection<pool<>>);
 
 TEST(RedlockAdoption, writes_its_fencing_number_to_a_quorum) {
     fleet servers{3};
