@@ -114,6 +114,7 @@ struct mutex_options {
     /// A label that `inspect()` and `redis-cli get <key>` show: up to 256 octets.
     std::string owner{};
     /// Called when the lease is lost: from then on others can lock the mutex. Keep it short: no lock of the same server is renewed meanwhile.
+    /// It may run inside a call on the mutex, such as owns_lock(), so it must not wait for anything that the caller holds.
     std::function<void(loss_reason)> on_loss{};
 };
 

@@ -15,6 +15,7 @@
 #include <chrono>
 #include <mutex>
 #include <shared_mutex>
+#include <stdexcept>
 #include <stop_token>
 #include <string>
 #include <string_view>
