@@ -75,8 +75,8 @@ mistake(no_drift_allowance redis_lock engine/hold.hpp
 # Renewal.
 mistake(loss_only_by_reply watched_lock engine/renewal.hpp "hold_.valid_until() - options_.danger_zone : hold_.valid_until();"
         "hold_.valid_until() - options_.danger_zone : PLANTED(loss_only_by_reply) ? time_point::max() : hold_.valid_until();")
-mistake(renewal_from_the_reply watched_lock engine/renewal.hpp "hold_.extend(sent_, ttl_);"
-        "hold_.extend(PLANTED(renewal_from_the_reply) ? now : sent_, ttl_);")
+mistake(renewal_from_the_reply watched_lock engine/renewal.hpp "hold_.extend(sent_, ttl_, stream);"
+        "hold_.extend(PLANTED(renewal_from_the_reply) ? now : sent_, ttl_, stream);")
 mistake(loss_while_extending_is_not_told watched_lock engine/lease.hpp "                lease_.start_renewing();"
         "if (!PLANTED(loss_while_extending_is_not_told) || lease_.hold_.valid(Clock::now())) { lease_.start_renewing(); }")
 mistake(not_watched_at_all watched_lock engine/lease.hpp "if (renewal_ && !is_watched_ &&"
