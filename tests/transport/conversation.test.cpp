@@ -99,6 +99,23 @@ TEST_F(Conversation, is_not_ready_for_a_quorum_until_a_refused_release_is_carrie
     EXPECT_EQ(with->ready({}), readiness::now);
 }
 
+TEST_F(Conversation, is_destroyed_only_after_a_backlog_that_the_server_is_working_through) {
+    open();
+    there.answer = [](const argv&) { return ""; };
+    for (int i = 0; i < 30; ++i) {
+        ask_to_release();
+    }
+    int answered = 0;
+    const std::function<void()> answer_one = [&] {
+        waiting_clock::time += 10ms;
+        there.answers[1] += ":1\r\n";
+        there.while_receiving = ++answered < 25 ? answer_one : nullptr;
+    };
+    there.while_receiving = answer_one;
+    EXPECT_LE(time_taken_by([&] { with.reset(); }), 400ms) << "it does not wait for the last five";
+    EXPECT_EQ(answered, 25);
+}
+
 TEST_F(Conversation, stays_ready_if_a_release_is_refused_because_of_its_key) {
     open();
     there.answer = [](const argv&) { return "-NOPERM not this key\r\n"; };
