@@ -96,8 +96,8 @@ mistake(passed_on_in_two_steps process_lock engine/turn.hpp
 @TEXT@")
 mistake(called_and_gone process_lock engine/turn.hpp "if (called_ == &me) {"
         "if (called_ == &me && !PLANTED(called_and_gone)) {")
-mistake(anybody_may_release process_lock process_lock.hpp "if (!turn_.is_mine()) {\n            ec = not_ours();\n            return release"
-        "if (!turn_.is_mine() && !PLANTED(anybody_may_release)) {\n            ec = not_ours();\n            return release")
+mistake(anybody_may_release process_lock process_lock.hpp "if (!may_let_go()) {\n            ec = not_ours();\n            return release"
+        "if (!may_let_go() && !PLANTED(anybody_may_release)) {\n            ec = not_ours();\n            return release")
 
 # What the coroutines of an Asio program share.
 mistake(nobody_asks_next event_loop asio/waiting_room.hpp "        if (others.empty()) {\n            lines_"
