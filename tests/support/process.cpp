@@ -116,18 +116,19 @@ void process::signal(int number) const {
 }
 
 void process::suspend() {
-    const bool has_stopped = eventually([&] {
+    // Without a sleep, because tests call this on an event loop, where they look for calls that block.
+    for (const auto end = std::chrono::steady_clock::now() + patience; std::chrono::steady_clock::now() < end;) {
         // Sent again each time, because Linux loses a stop that another thread takes during execve(). The thread
         // sanitizer starts such a thread in each child.
         signal(SIGSTOP);
         siginfo_t info{};
         // WNOWAIT: if the process has ended instead of stopping, its status is left for wait().
-        return ::waitid(P_PID, static_cast<id_t>(pid_), &info, WSTOPPED | WEXITED | WNOWAIT | WNOHANG) < 0 ||
-               info.si_pid != 0;
-    });
-    if (!has_stopped) {
-        throw std::runtime_error{"process " + std::to_string(pid_) + " does not stop"};
+        if (::waitid(P_PID, static_cast<id_t>(pid_), &info, WSTOPPED | WEXITED | WNOWAIT | WNOHANG) < 0 ||
+            info.si_pid != 0) {
+            return;
+        }
     }
+    throw std::runtime_error{"process " + std::to_string(pid_) + " does not stop"};
 }
 
 void process::resume() { signal(SIGCONT); }
