@@ -393,6 +393,17 @@ TEST(Renewal, warns_in_each_hold) {
     EXPECT_EQ(one.tell(validity(requested + 1min, 30s) - 5s), strings{"endangered k 5000"});
 }
 
+TEST(Renewal, warns_again_only_if_the_owners_extension_has_left_the_danger_zone) {
+    lease one{{.ttl = 30s, .danger_zone = 5s}};
+    const auto warned = validity(requested, 30s) - 5s;
+    EXPECT_EQ(one.tell(warned).size(), 1U);
+    one.it.begin(); // after an extension that has failed
+    EXPECT_EQ(one.tell(warned + 1ms), strings{});
+    one.held.extend(warned, 6s);
+    one.it.begin();
+    EXPECT_EQ(one.tell(warned + 1s).size(), 1U);
+}
+
 TEST(Renewal, does_not_warn_where_nobody_asked) {
     lease one;
     EXPECT_EQ(one.tell(validity(requested, 30s) - 1ns), strings{});

@@ -62,7 +62,8 @@ public:
         next_ = hold_.valid_until() + drift_allowance(options_.ttl) - lease_clock::duration{options_.ttl} * 2 / 3;
         loss_ = loss_reason::none;
         renewed_ = false;
-        warned_ = false;
+        // An extend() that has failed, or has not left the danger zone, earns no new warning: the callback might answer each with another.
+        warned_ = warned_at_ >= std::max(hold_.granted_at(), hold_.valid_until() - options_.danger_zone);
         over_ = false;
     }
 
@@ -116,6 +117,7 @@ public:
         }
         if (!warned_ && left <= options_.danger_zone) {
             warned_ = true;
+            warned_at_ = now;
             news.endangered = left;
         }
         return news;
@@ -210,6 +212,7 @@ private:
     time_point next_{};   // when the next renewal is due
     time_point sent_{};   // when the current or last renewal was sent
     time_point before_{}; // valid_until() before that renewal
+    time_point warned_at_ = time_point::min();
     milliseconds ttl_{0}; // the ttl that this renewal asked for
     loss_reason loss_ = loss_reason::none;
     bool renewed_ = false;
