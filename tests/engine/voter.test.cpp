@@ -234,6 +234,14 @@ TEST_F(Voter, repeats_a_script_that_the_master_has_forgotten) {
     EXPECT_EQ(ask(acquire, reply::error("NOSCRIPT")), state::refused) << "there is no text to send";
 }
 
+TEST_F(Voter, sends_the_text_again_even_if_it_hears_only_after_the_round_that_the_script_is_forgotten) {
+    ask(extension, done);
+    ask(extension);
+    master.answers(reply::error("NOSCRIPT"));
+    ask(extension);
+    EXPECT_EQ(verb(), "EVAL");
+}
+
 TEST_F(Voter, always_sends_the_text_of_a_release) {
     ask(acquire, ok);
     for (int i = 0; i < 3; ++i) {

@@ -14,6 +14,7 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <system_error>
@@ -183,11 +184,18 @@ private:
     void read_late_replies() {
         for (auto before = conn_.received(); before < conn_.sent(); before = conn_.received()) {
             std::error_code lost;
-            conn_.try_receive(lost);
+            note_late(conn_.try_receive(lost));
             if (conn_.received() == before) {
                 break;
             }
             owes_since_ = Clock::now(); // it has answered, so the time for its next reply begins now
+        }
+    }
+
+    /// A master that is always the last to answer could not tell us otherwise that it has forgotten a script, and would never vote again.
+    void note_late(const std::optional<reply>& answer) noexcept {
+        if (answer && answer->is_error() && protocol::remedy_for(answer->text()) == protocol::remedy::whole_text) {
+            taught_.clear();
         }
     }
 
@@ -217,6 +225,7 @@ private:
             return false;
         }
         if (conn_.received() < ticket_) { // that was the end of an earlier command
+            note_late(answer);
             owes_since_ = Clock::now();
             return true;
         }
