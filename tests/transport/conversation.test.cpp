@@ -116,6 +116,14 @@ TEST_F(Conversation, is_destroyed_only_after_a_backlog_that_the_server_is_workin
     EXPECT_EQ(answered, 25);
 }
 
+TEST_F(Conversation, repeats_a_refused_release_at_once_when_it_is_destroyed) {
+    open();
+    there.answer = [](const argv&) { return "-NOREPLICAS not now\r\n"; };
+    ask_to_release();
+    with.reset();
+    EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "a"}), 2);
+}
+
 TEST_F(Conversation, stays_ready_if_a_release_is_refused_because_of_its_key) {
     open();
     there.answer = [](const argv&) { return "-NOPERM not this key\r\n"; };
@@ -394,6 +402,15 @@ TEST_F(Conversation, each_attempt_to_connect_ends_at_the_connect_timeout) {
         EXPECT_EQ(with->ready(in(600ms)), readiness::later);
         EXPECT_EQ(time_taken_by([&] { EXPECT_EQ(with->ready(in(5s)), readiness::no); }), 400ms);
         EXPECT_EQ(there.closes, attempt);
+    }
+}
+
+TEST_F(Conversation, with_tls_each_attempt_to_connect_gets_twice_the_time_up_to_four_times_as_much) {
+    const auto source = std::make_shared<fake_source>(there);
+    with = std::make_unique<talk>(session{{}, {.tls = source}, source});
+    there.connecting = stream::progress::pending;
+    for (const auto limit : {1s, 2s, 4s, 4s}) {
+        EXPECT_EQ(time_taken_by([&] { with->ready(in(1min)); }), limit);
     }
 }
 
