@@ -273,9 +273,9 @@ TEST_F(BorrowerReplicas, are_asked_over_the_shared_connection_if_no_other_opens_
     EXPECT_NE(access->here().take({}, {}), nullptr);
 }
 
-TEST_F(BorrowerReplicas, get_their_time_on_top_of_the_command_timeout) {
+TEST_F(BorrowerReplicas, get_their_time_on_top_of_that_for_a_reply) {
     counted = "";
-    EXPECT_EQ(time_taken_by([&] { confirm(); }), 1300ms);
+    EXPECT_EQ(time_taken_by([&] { confirm(); }), 700ms);
     EXPECT_EQ(ec, errc::unknown_outcome);
 }
 

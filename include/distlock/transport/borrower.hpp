@@ -99,6 +99,7 @@ public:
             take_open({}, now + std::min(busy_machine + round_trips_to_connect * trip, (deadline - now) / 2), stop());
         if (extra) {
             first->patience = std::min(first->patience, busy_machine + 2 * trip);
+            second->patience = first->patience + longest;
         }
         auto& over = extra ? *extra : common();
         over.ask(first, deadline);
