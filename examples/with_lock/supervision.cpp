@@ -56,11 +56,11 @@ int supervision::run() {
         }
         wait_for_news();
     }
-    if (WIFSIGNALED(status_)) {
+    const int code = WIFSIGNALED(status_) ? exit_code::signalled + WTERMSIG(status_) : WEXITSTATUS(status_);
+    if (WIFSIGNALED(status_) || (last_signal_ != 0 && code == exit_code::signalled + last_signal_)) {
         end_all(); // it was cut short, so its children may still be at work
-        return exit_code::signalled + WTERMSIG(status_);
     }
-    return WEXITSTATUS(status_);
+    return code;
 }
 
 int supervision::give_up(const std::string& why) const {
@@ -73,11 +73,17 @@ void supervision::receive() {
     message news;
     if (recv(socket_, &news, sizeof news, 0) != sizeof news) {
         orphaned_ = true;
-    } else if (news.signal == 0) {
+        return;
+    }
+    if (news.signal == 0) {
         lease_ = news;
-    } else if (command_ == 0) {
-        early_signal_ = news.signal;
-    } else if (!news.from_terminal) {
+        return;
+    }
+    last_signal_ = news.signal;
+    if (command_ == 0) {
+        return;
+    }
+    if (!news.from_terminal) {
         kill(command_, news.signal);
     } else if (const auto group = getpgid(command_); group > 0 && group != getpgrp()) {
         killpg(group, news.signal); // as the terminal would: a shell only acts on it when its child has ended
@@ -95,7 +101,7 @@ int supervision::signal_before_start() const {
             return each;
         }
     }
-    return early_signal_;
+    return last_signal_;
 }
 
 /// Also reaps the orphans of the command.
@@ -123,7 +129,7 @@ void supervision::wait_for_news() {
     const auto time = std::clamp<duration>(lease_.valid_until - margin_ - lease_clock::now(), 0s, 1s);
     std::array<pollfd, 2> sources{{{socket_, POLLIN, 0}, {child_ended_, POLLIN, 0}}};
     poll(sources.data(), sources.size(), static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(time).count()));
-    if (sources[0].revents != 0) {
+    while (!orphaned_ && poll(sources.data(), 1, 0) > 0) { // all of them: after a pause, the first is out of date
         receive();
     }
     if (sources[1].revents != 0) {

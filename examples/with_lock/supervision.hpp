@@ -42,7 +42,7 @@ private:
     sigset_t blocked_;
     int child_ended_ = -1; // becomes readable when a child ends
     message lease_;
-    int early_signal_ = 0;
+    int last_signal_ = 0; // that with_lock has received
     bool orphaned_ = false;
     pid_t command_ = 0;
     int status_ = 0;

@@ -213,6 +213,13 @@ signals)
     ends 'a command that TERM has ended' 143
     gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
 
+    rm "$folder/child"
+    start job -- sh -c "trap 'exit 143' TERM; sleep 30 & echo \$! >'$folder/child'; wait"
+    eventually there child
+    kill -TERM "$pid"
+    ends 'a command that has answered TERM with its exit code' 143
+    gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
+
     # While it waits for the lock.
     for flags in '' --fair '--wait 1h'; do
         read -ra words <<<"$flags"
