@@ -3,6 +3,8 @@
 // Runs a command once in every period, on one of the machines that run this program.
 //
 //     cron redis://127.0.0.1:6379 60 'make report'
+//
+// It does not end the command if it is killed or loses the lock. with_lock does.
 #include <distlock/distlock.hpp>
 #include <distlock/pool.hpp>
 
