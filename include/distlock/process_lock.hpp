@@ -168,8 +168,8 @@ public:
 
     /// Returns true if the calling thread owns the lock and the lease is valid.
     bool owns_lock() const noexcept {
-        return turn_.is_mine() && lock_.owns_lock() &&
-               turn_.is_mine(); // again, because a loss callback may have unlocked
+        // The wrapped lock may run a loss callback that unlocks.
+        return turn_.is_mine() && lock_.owns_lock() && turn_.is_mine();
     }
 
     /// As in Lock, for the current lease. Only for the thread that owns the lock.

@@ -72,7 +72,7 @@ public:
 
     using base::fence; ///< the fencing number, with lock_options::fenced
 
-    using base::adopt;  ///< takes over a lease, given its token
+    using base::adopt;  ///< takes over a lease, given its token; two rounds if it is fenced
     using base::detach; ///< gives up the lease and returns its token
 
     /// The key on the masters.
