@@ -99,6 +99,16 @@ TEST_F(Conversation, is_not_ready_for_a_quorum_until_a_refused_release_is_carrie
     EXPECT_EQ(with->ready({}), readiness::now);
 }
 
+TEST_F(Conversation, a_new_connection_is_not_ready_before_the_reply_to_a_release_that_was_refused) {
+    open();
+    there.answer = [&](const argv&) { return there.streams == 1 ? "-LOADING not yet\r\n" : ""; };
+    wait(ask_to_release());
+    with->drop(talk::any_stream);
+    while (!with->is_open()) {
+        EXPECT_EQ(with->ready(in(1ms)), readiness::later);
+    }
+}
+
 TEST_F(Conversation, is_destroyed_only_after_a_backlog_that_the_server_is_working_through) {
     open();
     there.answer = [](const argv&) { return ""; };

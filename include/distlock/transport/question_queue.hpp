@@ -140,7 +140,7 @@ public:
     }
 
     /// True if the server has refused the latest release in a way that suggests that it is no longer the master.
-    bool is_demoted() const noexcept { return protocol::remedy_for(refusal_) == protocol::remedy::reconnect; }
+    bool is_demoted() const noexcept { return protocol::remedy_for(refusal()) == protocol::remedy::reconnect; }
     /// The error code with which the server has refused the latest release for now, as long as that is still to be repeated; otherwise empty.
     std::string_view refusal() const noexcept { return empty() && refused_.empty() ? std::string_view{} : refusal_; }
 
@@ -156,7 +156,6 @@ public:
         }
         out_.clear();
         gone_ = 0;
-        refusal_ = {};
         const bool has_unanswered = !asked_.empty();
         are_kept_in_doubt_ = !kept_.empty();
         auto releases = std::move(refused_);
