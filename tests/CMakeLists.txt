@@ -92,7 +92,7 @@ option(DISTLOCK_THOROUGH_TESTS "Test the code in the guides, and the contract wi
 if(DISTLOCK_THOROUGH_TESTS)
     list(APPEND server_sources ${snippets})
 else()
-    list(FILTER server_sources EXCLUDE REGEX "(_contract|/snippets)[.]test[.]cpp$")
+    list(FILTER server_sources EXCLUDE REGEX "(_contract|/documentation/[^/]*)[.]test[.]cpp$")
 endif()
 set_source_files_properties(${snippets} documentation/snippets.test.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 add_test(NAME documentation.check COMMAND awk -f ${CMAKE_CURRENT_SOURCE_DIR}/documentation/check.awk ${guides})
