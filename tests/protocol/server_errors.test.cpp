@@ -77,5 +77,16 @@ TEST(ServerErrors, a_code_is_a_whole_word_at_the_beginning) {
     EXPECT_EQ(remedy_for("READONLYX"), remedy::report);
 }
 
+TEST(ServerErrors, a_refused_release_is_repeated_unless_it_can_never_succeed) {
+    using namespace std::chrono_literals;
+    for (const auto* const text : {"READONLY a replica", "MISCONF no disk", "MOVED 1 n:1"}) {
+        EXPECT_TRUE(may_release_later(text, 24h)) << text;
+    }
+    EXPECT_TRUE(may_release_later("NOPERM no", 59s));
+    EXPECT_FALSE(may_release_later("NOPERM no", 60s));
+    EXPECT_FALSE(may_release_later("WRONGTYPE a list", 0s));
+    EXPECT_FALSE(may_release_later("CROSSSLOT two slots", 0s));
+}
+
 } // namespace
 } // namespace distlock::protocol

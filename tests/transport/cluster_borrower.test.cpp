@@ -7,6 +7,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <array>
 #include <chrono>
 #include <cstddef>
@@ -296,6 +297,43 @@ TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed)
 
 TEST(ClusterConnection, refuses_a_unix_socket_as_a_seed) {
     EXPECT_THROW(cluster_connection{std::vector<std::string>{"unix:///nowhere"}}, std::system_error);
+}
+
+TEST_F(ClusterBorrower, commands_for_a_slot_that_is_being_moved_follow_it_together) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv& words) { return words[1] == "k" ? "-ASK 7629 n:1\r\n" : ":0\r\n"; };
+    servers[1].delay = 40ms;
+    for (int i = 0; i < 50; ++i) {
+        lock.send(del, no_deadline, ec);
+        lock.send(std::array<std::string_view, 2>{"DEL", "stays"}, no_deadline, ec);
+    }
+    const auto took = test::time_taken_by([&] {
+        for (int i = 0; i < 50; ++i) {
+            EXPECT_EQ(lock.receive(no_deadline, ec), reply::integer(1));
+            EXPECT_EQ(lock.receive(no_deadline, ec), reply::integer(0));
+        }
+    });
+    EXPECT_EQ(took, 80ms) << "a round trip to log in, and one for all";
+    EXPECT_EQ(std::ranges::count(servers[1].heard, test::resp::argv{"ASKING"}), 50);
+    EXPECT_EQ(servers[1].heard.size(), 100U);
+}
+
+TEST_F(ClusterBorrower, a_release_waits_again_for_a_master_that_has_come_back_and_refuses_a_kept_one) {
+    master = 5;
+    servers[5].is_down = true;
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "several"}, no_deadline, ec);
+    lock.receive(no_deadline, ec);
+    servers[5].is_down = false;
+    servers[5].answer = [map = servers[0].answer](const test::resp::argv& words) {
+        return words[1] == "several" ? "-TRYAGAIN the slot is moving\r\n" : map(words);
+    };
+    for (int i = 0; i < 10; ++i) {
+        test::waiting_clock::time += 100ms;
+        ASSERT_FALSE(lock.settle_releases(no_deadline));
+    }
+    servers[5].delay = 1ms;
+    lock.entrust(del, no_deadline, ec);
+    EXPECT_EQ(lock.receive(no_deadline, ec), reply::integer(1));
 }
 
 } // namespace

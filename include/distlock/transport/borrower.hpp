@@ -8,7 +8,6 @@
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/error.hpp"
-#include "distlock/protocol/server_errors.hpp"
 #include "distlock/protocol/takes_a_lock.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/client_identity.hpp"
@@ -247,7 +246,7 @@ public:
     crowds<Clock>& waiting() { return here().waiting; }
 
     /// Closes the connection that brought the last reply, unless it has been closed already.
-    void drop() { common().drop(stream_, is_wrong_server_); }
+    void drop() { common().drop(stream_); }
     /// See exchange. Asks the sentinels.
     /// @{
     bool may_move() const noexcept { return of_->to.moves(); }
@@ -324,7 +323,6 @@ private:
             ec = errc::unknown_outcome;
             reason_ = "no reply in time";
         }
-        is_wrong_server_ = answer.is_error() && protocol::remedy_for(answer.text()) == protocol::remedy::reconnect;
         constexpr std::size_t most = 4;
         if (spare_.size() < most) {
             spare_.push_back(asked);
@@ -433,7 +431,6 @@ private:
     const access of_;
     process_mark process_{}; // the process that has used this object last
     bool is_asking_ = false;
-    bool is_wrong_server_ = false; // the last reply says so
     const std::stop_token* stop_ = nullptr;
     typename conversation<Clock>::bell bell_ = std::make_shared<sleeper<Clock>>();
     std::vector<handle> posted_; // sent, but their replies have not been received

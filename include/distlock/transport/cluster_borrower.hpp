@@ -123,19 +123,9 @@ public:
             if (to == nullptr) {
                 break;
             }
-            auto& next = at(*to);
-            if (protocol::has_code(answer.text(), "ASK")) {
-                next.ask_before_next();
-            }
-            for (auto each = posted_.begin(); each == posted_.begin() || (each != posted_.end() && each->follows);
-                 ++each) {
-                each->to = to;
-                const std::vector<std::string_view> argv{each->argv.begin(), each->argv.end()};
-                each->asked = next.start(argv, deadline, each->ec);
-                each->answer = each->asked ? std::nullopt : std::optional{reply{}}; // not sent: nothing to wait for
-            }
+            send_again(answer, *to, deadline);
             ec = first.ec;
-            answer = ec ? reply{} : next.finish(first.asked, deadline, ec);
+            answer = ec ? reply{} : at(*to).finish(first.asked, deadline, ec);
         }
         if (!ec && first.to != nullptr && is_redirection(answer)) {
             answer = endless_redirections();
@@ -204,7 +194,7 @@ private:
                (protocol::has_code(answer.text(), "MOVED") || protocol::has_code(answer.text(), "ASK"));
     }
     static bool is_refused(const reply& release) noexcept {
-        return release.is_error() && !protocol::has_code(release.text(), "WRONGTYPE");
+        return release.is_error() && protocol::may_release_later(release.text(), {});
     }
     /// Called for a release without a reply: its master may have been replaced while we sent nothing. Returns true if another one has carried it out.
     bool reaches_successor(std::span<const std::string_view> release, time_point until) {
@@ -280,6 +270,29 @@ private:
             here().suspect(); // more slots have probably moved
         }
         return said ? &here().at(said->to) : nullptr;
+    }
+
+    /// Sends the oldest posted command to the node that its reply `said` names. Later commands with the same reply go along, or each would take a
+    /// round trip of its own.
+    void send_again(const reply& said, const node& to, time_point deadline) {
+        auto& next = at(to);
+        bool goes = false;
+        for (auto& each : posted_) {
+            const bool is_first = &each == &posted_.front();
+            if (is_first || !each.follows) {
+                goes = is_first ||
+                       (!posted_.front().ec && each.asked && each.asked->is_settled() && each.asked->answer == said);
+                if (goes && protocol::has_code(said.text(), "ASK")) {
+                    next.ask_before_next();
+                }
+            }
+            if (goes) {
+                each.to = &to;
+                const std::vector<std::string_view> argv{each.argv.begin(), each.argv.end()};
+                each.asked = next.start(argv, deadline, each.ec);
+                each.answer = each.asked ? std::nullopt : std::optional{reply{}}; // not sent: nothing to wait for
+            }
+        }
     }
 
     template <class Operation>

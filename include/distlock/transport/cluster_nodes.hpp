@@ -185,7 +185,6 @@ public:
     /// Sends kept releases and reads their replies, without waiting.
     void see_to_releases() {
         constexpr std::chrono::milliseconds calm{100};
-        constexpr std::chrono::minutes longest{1}; // for a release that the server refuses for good
         if (!has_releases_) {
             return;
         }
@@ -199,10 +198,9 @@ public:
             }
             if (each.asked && each.asked->is_settled()) {
                 const auto& answer = each.asked->answer;
-                const bool is_hopeless = now - each.kept_at > longest &&
-                                         protocol::temporary_code(answer.text()).empty() &&
-                                         !slot_redirection_in(answer.text(), each.to->address.host);
-                if (!each.asked->ec && (!answer.is_error() || is_hopeless)) {
+                each.was_answered = !each.asked->ec;
+                if (each.was_answered &&
+                    !(answer.is_error() && protocol::may_release_later(answer.text(), now - each.kept_at))) {
                     return true;
                 }
                 if (const auto moving = slot_redirection_in(answer.text(), each.to->address.host);

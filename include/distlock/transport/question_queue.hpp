@@ -122,7 +122,8 @@ public:
             // This release may have overtaken an older command on the previous connection. That connection is closed by now, so release again.
             whose->sent_at = {};
             unsent_.push_back(std::move(whose));
-        } else if (whose->is_release && may_pass(*whose, now)) {
+        } else if (whose->is_release && whose->coming.is_error() &&
+                   protocol::may_release_later(whose->coming.text(), now - whose->asked_at)) {
             whose->settle({}, nullptr, monitor_);
             refused_at_ = std::exchange(whose->sent_at, {});
             refused_.push_back(std::move(whose));
@@ -139,8 +140,6 @@ public:
         return true;
     }
 
-    /// True if the server has refused the latest release in a way that suggests that it is no longer the master.
-    bool is_demoted() const noexcept { return protocol::remedy_for(refusal()) == protocol::remedy::reconnect; }
     /// The error code with which the server has refused the latest release for now, as long as that is still to be repeated; otherwise empty.
     std::string_view refusal() const noexcept { return empty() && refused_.empty() ? std::string_view{} : refusal_; }
 
@@ -233,15 +232,6 @@ private:
         } catch (const std::bad_alloc&) {
             return reply::error({});
         }
-    }
-
-    /// True if the server has refused this release, but may carry it out later.
-    static bool may_pass(const question_type& release, time_point now) noexcept {
-        // The user may be given the right again, but we do not wait for that for ever.
-        constexpr std::chrono::minutes longest_without_rights{1};
-        const auto& got = release.coming;
-        return got.is_error() && !protocol::has_code(got.text(), "WRONGTYPE") &&
-               (!protocol::forbids_scripts(got.text()) || now - release.asked_at < longest_without_rights);
     }
 
     /// Joins unsent commands, so that they are sent together. Not too many, because even a slow network has to take them within one time-out.
