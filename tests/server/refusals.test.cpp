@@ -151,6 +151,24 @@ TEST_F(Refusals, ReadOnlyReplica) {
     EXPECT_TRUE(lock.try_lock());
 }
 
+TEST_F(Refusals, AReplicaThatLacksTheKeyDoesNotConfirmARelease) {
+    for (const auto* const key : {"k", "no}line"}) {
+        for (const auto min_hold : {0s, 30s}) {
+            redis_server demoted;
+            hiredis_connection conn{demoted.url_unix()};
+            lock_type held{conn, key, {.ttl = 1min, .min_hold = min_hold}};
+            held.lock();
+            auto admin = demoted.connect_admin();
+            const auto nobody = test::reserve_port();
+            admin.command({"DEL", key});
+            admin.command({"REPLICAOF", "127.0.0.1", std::to_string(port_of(nobody))});
+            std::error_code ec;
+            EXPECT_EQ(held.release(ec), release_outcome::unknown) << key;
+            EXPECT_EQ(ec, errc::refused) << key;
+        }
+    }
+}
+
 TEST_F(Refusals, ReplicaWithoutItsMaster) {
     redis_server demoted{{.args = {"--replica-serve-stale-data", "no"}}};
     auto admin = demoted.connect_admin();
