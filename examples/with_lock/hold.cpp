@@ -9,6 +9,7 @@
 
 #include <distlock/distlock.hpp>
 
+#include <fcntl.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -53,6 +54,15 @@ void warn_of_nesting(const options& chosen) {
     }
 }
 
+/// If stdin, stdout or stderr is closed, a socket would get its number, and then our messages. The command still finds them closed.
+void reserve_standard_streams() {
+    int placeholder = 0;
+    do {
+        placeholder = ::open("/dev/null", O_RDWR | O_CLOEXEC);
+    } while (placeholder >= 0 && placeholder <= STDERR_FILENO);
+    ::close(placeholder);
+}
+
 /// Returns false if another owner has kept the lock.
 template <class Lock>
 bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
@@ -70,12 +80,14 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
     return lock.try_lock(); // waits longer for an answer: one that comes just after the deadline is no outage
 }
 
+/// Tries for some time, because nobody does once this process has ended. One more signal ends that after the current try.
 template <class Lock>
-distlock::release_outcome release(Lock& lock) {
+distlock::release_outcome release(Lock& lock, const signal_relay& signals) {
+    const int before = signals.count();
     std::error_code ec;
     const auto give_up_at = std::min(lock.valid_until(), distlock::lease_clock::now() + 5s);
     auto outcome = lock.release(ec);
-    while (ec && distlock::lease_clock::now() < give_up_at) { // once this process has ended, nobody tries again
+    while (ec && distlock::lease_clock::now() < give_up_at && signals.count() == before) {
         distlock::lease_clock::sleep_until(distlock::lease_clock::now() + 100ms);
         outcome = lock.release(ec);
     }
@@ -138,12 +150,12 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
             {.valid_until = lock.valid_until(), .lost = lock.lost(), .fence = chosen.permits == 0 ? lock.fence() : 0});
     } while (!command.ends_within(pause));
     if (command.has_given_up()) {
-        release(lock); // now, because the supervisor may not end for as long as stderr blocks
+        release(lock, signals); // now, because the supervisor may not end for as long as stderr blocks
         return command.wait();
     }
     const int code = command.wait();
     const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
-    const auto outcome = release(lock);
+    const auto outcome = release(lock, signals);
     if (is_overdue) { // the supervisor may have been suspended too, so we do not know when the command has ended
         complain(chosen,
                  "it ran out while with_lock was suspended: if the command still ran, another one may have too");
@@ -160,6 +172,7 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
 
 int hold(const options& chosen) {
     std::signal(SIGCHLD, SIG_DFL); // while it is ignored, waitpid() returns no exit codes
+    reserve_standard_streams();
     auto redis = connections_for(chosen);
     supervisor command{chosen}; // before there are threads
     const signal_relay signals{command};

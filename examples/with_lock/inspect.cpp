@@ -36,7 +36,7 @@ int inspect(const options& chosen) {
                                           : "held by " + harmless(holder->owner));
     if (holder->remaining) {
         const auto seconds = std::chrono::ceil<std::chrono::seconds>(*holder->remaining);
-        std::cout << (is_over ? ", but nobody gets it for " : ", for ") << seconds.count()
+        std::cout << (is_over ? ", but kept by --min-hold for " : ", for ") << seconds.count()
                   << (is_over ? " s more\n" : " s more unless renewed\n");
     } else {
         std::cout << ", without an end\n";

@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <cstdlib>
 #include <iostream>
 #include <memory>
 #include <string_view>
@@ -37,11 +38,11 @@ that run together, by --shared or --permits, have no number.)
 The command never runs on without the lock. If the lock cannot be renewed, the command and all that it
 has started get TERM before the lease is over (when a quarter of the ttl is left, 10 s at most), and KILL
 after half of that time. The same happens when with_lock is killed, when it stays suspended (Ctrl-Z)
-for so long, and within a third of the ttl when somebody deletes the lock.
+for so long, and within about a third of the ttl when somebody deletes the lock.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
 ended the command, that is ended too. with_lock runs as two processes: if both get KILL, nobody is
 left to end what the command has started. Nor can it end another user's processes: write
-"sudo with_lock", not "with_lock KEY -- sudo".
+"sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
 
 If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt
 before it exits. Another signal ends that.
@@ -76,11 +77,13 @@ command_line parse(int argc, char** argv) {
     app.formatter(std::make_shared<usage>());
     app.footer(footer);
     app.add_option("KEY", chosen.key, "The name of the lock")->required();
-    app.add_option("--url", chosen.url,
-                   "The server: redis://user:password@host:port/db, rediss:// for\nTLS, or unix:///path?db=n. "
-                   "Everybody can read a command line:\npasswords belong in the environment (redis://127.0.0.1:6379)")
-        ->envname("DISTLOCK_URL")
-        ->type_name("URL");
+    auto* const url =
+        app.add_option(
+               "--url", chosen.url,
+               "The server: redis://user:password@host:port/db, rediss:// for\nTLS, or unix:///path?db=n. "
+               "Everybody can read a command line:\npasswords belong in the environment (redis://127.0.0.1:6379)")
+            ->envname("DISTLOCK_URL")
+            ->type_name("URL");
     auto* const wait = duration_option::add(
         app, "-w,--wait", chosen.wait, 0ms, 24h * 365,
         "How long to wait for the lock, or for a server that is down;\n0: do not wait. The default is to wait for "
@@ -93,8 +96,8 @@ command_line parse(int argc, char** argv) {
         ->check(CLI::Range(0, 255).description(""))
         ->type_name("N");
     duration_option::add(app, "--ttl", chosen.ttl, 1s, 24h,
-                         "How long the lock stays taken when this machine dies (30s).\nBelow 3s, one lost connection "
-                         "can end the command");
+                         "How long the lock stays taken when this machine dies (30s).\nBelow 5s, one lost connection "
+                         "or a far server can end the command");
     duration_option::add(
         app, "--min-hold", chosen.min_hold, 0ms, 24h,
         "How long the lock stays taken at least, up to the ttl: so that a\nshort cron job does not run "
@@ -119,6 +122,10 @@ command_line parse(int argc, char** argv) {
         return refuse(bad.what());
     }
 
+    // With the default server instead, each machine would have a lock of its own. CLI11 ignores an empty variable.
+    if (url->empty() && std::getenv("DISTLOCK_URL") != nullptr) { // NOLINT(concurrency-mt-unsafe): there is one thread
+        return refuse("DISTLOCK_URL is empty: set it to the server's URL");
+    }
     if (chosen.min_hold > chosen.ttl && !chosen.inspect) {
         return refuse("--min-hold is longer than the ttl: add --ttl " + duration_option::write(chosen.min_hold));
     }

@@ -234,6 +234,9 @@ signals)
     [[ ! -e $folder/ran ]] || fail 'it ran without the lock'
     ;;
 nested)
+    code=0
+    DISTLOCK_KEY=job "$with_lock" job -- true 2>&- || code=$?
+    expect 'exit code after a warning to a closed stderr' "$code" 0
     # The outer one has to kill a step that ignores TERM. The inner one still releases its lock.
     start_server
     start --ttl 4s outer -- sh -c '"$@"; :' - "$with_lock" --ttl 1h job -- "${stubborn[@]}"
@@ -433,6 +436,8 @@ job other -- true
 --url http://127.0.0.1 job -- true
 --url redis://:secret@127.0.0.1:99999 job -- true
 FLAGS
+    DISTLOCK_URL='' run "$with_lock" --inspect job -- true # wrong in another way too, so that it never connects to the default
+    expect_part 'message about an empty variable' "$err" 'DISTLOCK_URL is empty'
     run "$with_lock" --min-hold 1h job -- true
     expect_part 'the cure for a long --min-hold' "$err" '--ttl 1h'
     run "$with_lock" --help
