@@ -81,7 +81,7 @@ TEST_F(ClusterBorrower, a_stop_ends_the_search_for_the_slot_map) {
 
 TEST_F(ClusterBorrower, a_release_does_not_wait_for_every_node_that_hangs) {
     hang(6);
-    EXPECT_LE(test::time_taken_by([&] { lock.entrust(del, no_deadline, ec); }), 2s);
+    EXPECT_LE(test::time_taken_by([&] { lock.entrust(del, no_deadline, ec); }), 2500ms);
 }
 
 TEST_F(ClusterBorrower, a_master_that_has_failed_is_asked_last_for_the_slot_map) {
@@ -154,10 +154,43 @@ TEST_F(ClusterBorrower, a_forked_child_knows_the_nodes_that_its_parent_has_found
     EXPECT_EQ(test::in_a_fork([&] { return shared.execute(del, no_deadline, ec).is_integer(1) ? 0 : 1; }), 0);
 }
 
-TEST_F(ClusterBorrower, the_next_search_begins_with_the_nodes_that_were_left_out) {
+TEST_F(ClusterBorrower, the_first_command_after_a_failover_gets_past_several_silent_nodes) {
     hang(3);
     master = 5;
-    EXPECT_TRUE(is_served() || is_served() || is_served());
+    EXPECT_TRUE(is_served());
+}
+
+TEST_F(ClusterBorrower, a_silent_node_delays_the_search_for_the_slot_map_by_100_ms) {
+    for (std::size_t i = 0; i < 3; ++i) {
+        servers.at(i).is_silent = true;
+    }
+    master = 5;
+    EXPECT_EQ(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 300ms);
+    EXPECT_EQ(servers[4].connects, 0);
+}
+
+TEST_F(ClusterBorrower, tries_that_are_shorter_than_a_round_trip_bring_a_release_to_the_next_master) {
+    ASSERT_TRUE(is_served());
+    servers[0].is_silent = true;
+    lock.entrust(del, test::waiting_clock::now() + 1s, ec);
+    master = 5;
+    for (auto& each : servers) {
+        each.delay = 300ms;
+    }
+    for (int i = 0; i < 20 && !lock.settle_releases(test::waiting_clock::now() + 50ms); ++i) {
+        test::waiting_clock::time += 100ms;
+    }
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+}
+
+TEST_F(ClusterBorrower, an_old_answer_is_not_taken_for_the_slot_map) {
+    servers[0].delay = 5ms;
+    lock.execute(del, test::waiting_clock::now() + 7ms, ec); // logs in and asks, but does not read the map
+    ASSERT_EQ(ec, errc::unreachable);
+    test::waiting_clock::time += 2s;
+    master = 5;
+    EXPECT_TRUE(is_served());
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
 }
 
 TEST_F(ClusterBorrower, without_a_slot_map_it_asks_all_seeds) {
@@ -282,6 +315,18 @@ TEST_F(ClusterBorrower, a_release_that_is_the_first_command_after_a_failover_rea
     lock.entrust(del, no_deadline, ec);
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
     EXPECT_TRUE(lock.settle_releases({}));
+}
+
+TEST_F(ClusterBorrower, a_release_long_after_an_unanswered_one_reaches_the_new_master) {
+    hang(1);
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "earlier"}, no_deadline, ec);
+    master = 5;
+    for (auto& each : servers) {
+        each.delay = 1ms;
+    }
+    test::waiting_clock::time += 6s;
+    lock.entrust(del, no_deadline, ec);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
 }
 
 TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed) {

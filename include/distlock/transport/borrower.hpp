@@ -152,6 +152,9 @@ public:
         common().ask(asked, stop().stop_possible() ? std::min(until, Clock::now() + shortest_exchange) : until);
         return asked;
     }
+    /// Returns false if the reply has not arrived by `until`. The command goes on all the same, until finish() or give_up().
+    bool wait_for(const handle& asked, time_point until) { return common().wait(*asked, bell_, until); }
+    void give_up(const handle& asked) { common().give_up(*asked); }
     reply finish(const handle& asked, time_point deadline, std::error_code& ec) {
         auto& over = common();
         auto answer = finish_over(over, asked, deadline, ec);

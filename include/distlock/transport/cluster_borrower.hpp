@@ -92,16 +92,17 @@ public:
     }
 
     /// For a release. Waits for the reply, because the server may redirect the command, and the caller may never read the reply. Does not wait if its
-    /// master has left an earlier release unanswered.
+    /// master has just left an earlier release unanswered.
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         const auto slot = slot_of_all(argv);
-        const auto until = slot && here().is_silent_at(*slot) ? Clock::now() : deadline;
+        const bool waits = !slot || !here().is_silent_at(*slot);
+        const auto until = waits ? deadline : Clock::now();
         constexpr std::chrono::milliseconds moment{500};
         const auto enough = std::min(until, Clock::now() + here().longest_search() + moment);
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
         if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
-            here().keep(argv, last_slot_, !trouble);
+            here().keep(argv, last_slot_, trouble && waits);
         }
         posted_.push_back({.answer = std::move(answer), .ec = trouble});
         ++sent_;

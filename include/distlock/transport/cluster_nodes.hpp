@@ -6,6 +6,7 @@
 #include "distlock/protocol/server_errors.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/borrower.hpp"
+#include "distlock/transport/cluster_map_search.hpp"
 #include "distlock/transport/connections.hpp"
 #include "distlock/transport/conversation.hpp"
 #include "distlock/transport/session.hpp"
@@ -13,7 +14,6 @@
 #include "distlock/transport/slot_map.hpp"
 
 #include <algorithm>
-#include <array>
 #include <atomic>
 #include <chrono>
 #include <cstddef>
@@ -42,11 +42,7 @@ class cluster_nodes {
 public:
     using time_point = lease_clock::time_point;
 
-    struct node {
-        node_address address;
-        std::shared_ptr<server_access<Clock>> to;
-        const node* found_before = nullptr;
-    };
+    using node = cluster_node<Clock>;
 
     /// `seeds` are the nodes that are asked first for the others. `reach` returns how to connect to a node.
     cluster_nodes(const std::vector<node_address>& seeds, std::function<session(const node_address&)> reach)
@@ -113,7 +109,7 @@ public:
         std::erase(sources_, &which);
         sources_.push_back(&which);
     }
-    /// After this time master_of() asks no further node, if it has an old map to go by. The next call begins with those that it has left out.
+    /// After this time master_of() gives up, if it has an old map to go by. The next call goes on where it has stopped.
     lease_clock::duration longest_search() const noexcept { return longest_search_; }
 
     /// Returns the slot's master. Asks for the slot map first if it may be wrong; if no node answers, the old one stays. Returns nullptr if no
@@ -123,42 +119,37 @@ public:
         refusal.reset();
         std::vector<const node*> sources;
         const node* before = nullptr;
-        auto enough_at = time_point::max();
+        map_search<Clock> search;
         {
             const std::lock_guard guard{monitor_};
-            if (!std::exchange(is_stale_, false) && masters_[slot] != nullptr) {
-                return masters_[slot];
+            before = masters_[slot];
+            if (!std::exchange(is_stale_, false) && before != nullptr) {
+                return before;
             }
             sources = sources_;
-            before = masters_[slot];
-            if (masters_[slot] != nullptr) {
-                enough_at = Clock::now() + longest_search_;
-            }
+            std::swap(search, unfinished_);
         }
-        auto reason = "no node serves slot " + std::to_string(slot);
-        bool is_known = false;
-        for (const auto* const each : sources) {
-            is_known = learn(*each, deadline, stop, reason, refusal);
-            if (!is_known) {
-                ask_last(*each);
-            }
-            if (is_known || stop.stop_requested() || Clock::now() >= std::min(enough_at, deadline)) {
-                break;
-            }
-        }
-        has_search_failed_ = !is_known;
-        if (is_known) {
-            refusal.reset(); // another node has given the map
+        auto found = search.run(
+            sources, before != nullptr ? std::min(deadline, Clock::now() + longest_search_) : deadline, stop);
+        for (const auto* const each : found.in_vain) {
+            ask_last(*each);
         }
         const std::lock_guard guard{monitor_};
-        is_stale_ = is_stale_ || !is_known;
-        if (is_known && masters_[slot] == before) {
+        std::swap(search, unfinished_);
+        if (found.ranges.empty()) {
+            is_stale_ = true;
+            why = "cannot get the slot map: " + found.why;
+            refusal = std::move(found.refusal);
+            return masters_[slot];
+        }
+        learn(found.ranges);
+        if (masters_[slot] == before) {
             // That node may be cut off, and out of date. So a majority takes turns; those that have failed stay at the end.
             std::rotate(sources_.begin(), sources_.begin() + 1,
                         sources_.begin() + (std::ssize(sources_) - departed_) / 2 + 1);
         }
-        if (!is_known || masters_[slot] == nullptr) {
-            why = std::move(reason);
+        if (masters_[slot] == nullptr) {
+            why = "no node serves slot " + std::to_string(slot);
         }
         return masters_[slot];
     }
@@ -166,20 +157,23 @@ public:
     // ---- releases
 
     /// Keeps a release that was refused or not answered, and that no thread waits for. It is sent to its slot's master until one carries it out.
-    void keep(std::span<const std::string_view> argv, std::uint16_t slot, bool was_answered) {
+    /// `is_silent`: its caller has just waited for that master in vain.
+    void keep(std::span<const std::string_view> argv, std::uint16_t slot, bool is_silent) {
         const std::lock_guard guard{monitor_};
-        releases_.push_back({{argv.begin(), argv.end()}, slot, was_answered, Clock::now()});
+        releases_.push_back({{argv.begin(), argv.end()}, slot, is_silent, Clock::now()});
         has_releases_ = true;
     }
     bool has_releases() const noexcept { return has_releases_; }
-    /// True if this slot's master has left a kept release unanswered. Then it is no use to wait for it again.
+    /// True if this slot's master has just left a kept release unanswered. Then it is no use to wait for it again.
     bool is_silent_at(std::uint16_t slot) {
         if (!has_releases_) {
             return false;
         }
+        constexpr std::chrono::seconds lately{2}; // later, another master may have taken over
         const std::lock_guard guard{monitor_};
+        const auto now = Clock::now();
         return std::ranges::any_of(releases_, [&](const release& each) {
-            return !each.was_answered && masters_[each.slot] == masters_[slot];
+            return each.is_silent && now - each.kept_at < lately && masters_[each.slot] == masters_[slot];
         });
     }
     /// Sends kept releases and reads their replies, without waiting.
@@ -198,8 +192,8 @@ public:
             }
             if (each.asked && each.asked->is_settled()) {
                 const auto& answer = each.asked->answer;
-                each.was_answered = !each.asked->ec;
-                if (each.was_answered &&
+                each.is_silent = each.is_silent && each.asked->ec;
+                if (!each.asked->ec &&
                     !(answer.is_error() && protocol::may_release_later(answer.text(), now - each.kept_at))) {
                     return true;
                 }
@@ -225,7 +219,7 @@ private:
     struct release {
         std::vector<std::string> argv;
         std::uint16_t slot;
-        bool was_answered;
+        bool is_silent;
         time_point kept_at;
         time_point asked_at{};
         const node* to = nullptr;     // that was asked
@@ -257,46 +251,24 @@ private:
         which.to = &to;
     }
 
-    /// Asks this node for the slot map. Returns false if it has none, and sets `why`, and maybe `refusal`.
-    bool learn(const node& from, time_point deadline, const std::stop_token& stop, std::string& why,
-               std::optional<reply>& refusal) {
-        borrower<Clock> asking{from.to};
-        asking.obey(&stop);
-        std::error_code ec;
-        const std::array<std::string_view, 2> words{"CLUSTER", "SLOTS"};
-        // Only a quarter of the time left, so that other nodes can be asked too. But if that was not enough for any of them, they may all be far away.
-        const auto now = Clock::now();
-        const auto answer =
-            asking.execute(words, deadline > now && !has_search_failed_ ? now + (deadline - now) / 4 : deadline, ec);
-        const auto ranges = slot_ranges_in(answer, from.address.host);
-        if (ranges.empty()) {
-            why = "cannot get the slot map: " + std::string{asking.address()} + ": " +
-                  (ec                  ? std::string{asking.last_error()}
-                   : answer.is_error() ? answer.text()
-                                       : "knows no master that serves slots");
-            if (!ec && answer.is_error() && protocol::remedy_for(answer.text()) == protocol::remedy::report) {
-                refusal = reply::error(answer.text() + " (" + std::string{asking.address()} + ')');
-            }
-            return false;
-        }
+    /// Takes a new slot map. The caller holds the monitor.
+    void learn(const std::vector<slot_range>& ranges) {
         std::vector<const node*> masters(slots_of_a_cluster);
         std::set<const node*> listed;
         for (const auto& each : ranges) {
-            std::fill(masters.begin() + each.first, masters.begin() + each.last + 1, &at(each.master));
+            std::fill(masters.begin() + each.first, masters.begin() + each.last + 1, &find_or_add(each.master));
             listed.insert(masters[each.first]);
         }
         for (const auto& each : ranges) { // if all masters fail, only these can name the next ones
             for (const auto& replica : each.replicas) {
-                listed.insert(&at(replica));
+                listed.insert(&find_or_add(replica));
             }
         }
-        const std::lock_guard guard{monitor_};
         // Nodes that have left the cluster may outnumber the others, and their addresses may be silent. So they are asked last.
         ever_listed_.insert(listed.begin(), listed.end());
         const auto is_present = [&](const node* each) { return listed.contains(each) || !ever_listed_.contains(each); };
         departed_ = sources_.end() - std::stable_partition(sources_.begin(), sources_.end(), is_present);
         masters_ = std::move(masters);
-        return true;
     }
 
     const std::function<session(const node_address&)> reach_;
@@ -309,7 +281,7 @@ private:
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     bool is_stale_ = true;
-    std::atomic<bool> has_search_failed_{false};
+    map_search<Clock> unfinished_;
     std::list<release> releases_;
     std::atomic<bool> has_releases_{false};
 };
