@@ -10,7 +10,7 @@ enum class release_outcome : std::uint8_t {
     /// The key held our token and was deleted. This is also the result if the first try, within the lease, was not answered and the second one
     /// finds the key gone, or finds another owner before our lease is over. (That is wrong if the server has lost the key, or somebody has deleted it.)
     released,
-    /// The key was gone already: the lease had run out, or somebody deleted the key.
+    /// The key was gone already: the lease had run out, or somebody deleted the key. Readers or holders of permits may have it by now.
     expired,
     /// The key holds another owner's token, and was left alone.
     taken,
@@ -22,7 +22,7 @@ enum class release_outcome : std::uint8_t {
 enum class loss_reason : std::uint8_t {
     /// It is not lost.
     none,
-    /// It ran out by the local clock, or the server no longer had the key.
+    /// It ran out by the local clock, or the server no longer had the key. Readers or holders of permits may have it by now.
     expired,
     /// Another owner has the key.
     taken,

@@ -54,6 +54,23 @@ TEST(Crowds, who_has_waited_for_longest_is_next) {
     EXPECT_TRUE(has_turn(late));
 }
 
+TEST(Crowds, after_one_that_has_run_out_of_time_the_first_with_enough_of_it_is_next) {
+    all_waiters waiting;
+    std::optional<all_waiters::place> first;
+    first.emplace(waiting, "a", since(5s), since(0s));
+    all_waiters::place hurried{waiting, "a", since(4s), since(0s)};
+    const all_waiters::place other{waiting, "b", since(3s)};
+    std::optional<all_waiters::place> patient;
+    patient.emplace(waiting, "a", since(2s), lease_clock::now() + 1h);
+    all_waiters::place endless{waiting, "a", since(1s)};
+    first.reset();
+    EXPECT_TRUE(has_turn(*patient));
+    EXPECT_FALSE(has_turn(hurried));
+    patient.reset();
+    EXPECT_TRUE(has_turn(hurried));
+    EXPECT_FALSE(has_turn(endless));
+}
+
 TEST(Crowds, the_next_one_is_woken) {
     all_waiters waiting;
     auto first = std::make_unique<all_waiters::place>(waiting, "a", since(0s));

@@ -356,6 +356,7 @@ TEST_F(Acquire, a_stop_does_not_wait_for_a_clean_up_that_the_connection_sees_to)
 
 TEST_F(Acquire, without_a_stop_the_clean_up_comes_first_and_no_pause_is_needed) {
     trusted_pipeline conn;
+    conn.sends_at_once = true;
     plain_lock<trusted_pipeline, retry::sleep> lock{conn, "k", {.ttl = 10s}};
     conn.expect(set(capture(token))).fails(errc::unknown_outcome);
     conn.expect(del(same_as(token))).answers(gone());
@@ -363,6 +364,7 @@ TEST_F(Acquire, without_a_stop_the_clean_up_comes_first_and_no_pause_is_needed) 
     lock.lock(ec);
     EXPECT_TRUE(lock.owns_lock());
     EXPECT_TRUE(manual_clock::sleeps().empty());
+    conn.sends_at_once = false; // for the destructor
 }
 
 // ---- trouble
@@ -719,6 +721,48 @@ TEST_F(Acquire, unanswered_since_lasts_until_the_server_answers_or_the_call_retu
     EXPECT_EQ(seen, (std::vector{manual_clock::start(), never, never}));
 }
 
+TEST_F(Acquire, unanswered_since_also_counts_the_release_of_an_earlier_attempt) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(capture(token))).fails(errc::unknown_outcome);
+    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    EXPECT_FALSE(lock.try_lock(ec));
+    std::vector<lease_clock::time_point> seen;
+    redis.expect(del(same_as(token))).answers(gone()).after(1s).meanwhile([&] {
+        seen.push_back(lock.unanswered_since());
+    });
+    redis.expect(set(any())).answers(reply::nil()).meanwhile([&] { seen.push_back(lock.unanswered_since()); });
+    redis.expect(ask()).answers(held_for(60'000));
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_EQ(seen, (std::vector{manual_clock::start(), manual_clock::start() + 1s}));
+}
+
+TEST_F(Acquire, an_attempt_is_undone_after_the_error_of_a_proxy) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    for (const auto* const text : {"upstream failure", "ERR Connection timed out", "ERR Broken pipe"}) {
+        redis.expect(set(capture(token))).answers(reply::error(text));
+        redis.expect(del(same_as(token))).answers(yes());
+        EXPECT_FALSE(lock.try_lock(ec));
+        EXPECT_EQ(ec, errc::refused);
+    }
+}
+
+TEST_F(Acquire, a_timed_wait_is_not_false_before_its_deadline) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}, {1h}};
+    redis.expect(set(any())).answers(reply::nil()).after(150ms);
+    redis.expect(ask()).answers(held_for(60'000));
+    redis.expect(set(any())).answers(reply::nil()).after(100ms);
+    redis.expect(ask()).answers(held_for(60'000));
+    EXPECT_FALSE(lock.try_lock_for(1s));
+    EXPECT_EQ(manual_clock::elapsed(), 1s);
+}
+
+TEST_F(Acquire, after_the_deadline_the_question_for_the_holder_takes_one_round_trip_at_most) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(any())).answers(reply::nil()).after(50ms);
+    redis.expect({"EVAL", any(), "1", "k"}).answers(held_for(60'000));
+    EXPECT_FALSE(lock.try_lock_for(30ms));
+}
+
 TEST_F(Acquire, a_long_pause_does_not_count_towards_giving_up) {
     blocking_lock lock{redis, "k", {.ttl = 10s, .give_up_after = 2s}, {1h}};
     expect_busy_and_asks(redis);
@@ -819,25 +863,31 @@ TEST_F(AcquireEntrusting, a_call_that_is_stopped_from_the_start_still_releases_a
     lock.lock();
     manual_clock::advance(10s);
     stop.request_stop();
+    redis.sends_at_once = true;
     redis.expect(del(same_as(token))).answers(gone());
     lock.lock(stop.get_token(), ec);
     EXPECT_EQ(ec, errc::cancelled);
 }
 
 TEST_F(AcquireEntrusting, after_a_stop_a_failed_clean_up_is_left_to_the_connection) {
+    redis.sends_at_once = true;
     redis.expect(set(capture(token))).fails(errc::unknown_outcome);
-    redis.expect(del(same_as(token))).fails(errc::unreachable).meanwhile([&] { stop.request_stop(); });
+    redis.expect(del(same_as(token))).fails(errc::unreachable).meanwhile([&] {
+        stop.request_stop();
+        redis.sends_at_once = false;
+    });
     lock.lock(stop.get_token(), ec);
     EXPECT_EQ(ec, errc::unknown_outcome);
-    EXPECT_EQ(redis.entrusted, std::vector{token});
+    EXPECT_EQ(redis.entrusted, (std::vector{token, token}));
 }
 
 TEST_F(AcquireEntrusting, a_stop_waits_for_the_clean_up_if_the_server_answers) {
+    redis.sends_at_once = true;
     redis.expect(set(capture(token))).after(9'950ms).meanwhile([&] { stop.request_stop(); }); // too late to count
     redis.expect(del(same_as(token))).answers(yes());
     EXPECT_FALSE(lock.try_lock_for(1h, stop.get_token(), ec));
     EXPECT_EQ(ec, errc::cancelled);
-    EXPECT_TRUE(redis.entrusted.empty());
+    EXPECT_EQ(redis.received(), redis.sent());
 }
 
 TEST_F(AcquireEntrusting, the_next_attempt_reads_the_reply_to_an_unlock) {

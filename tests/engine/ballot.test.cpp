@@ -347,6 +347,17 @@ TEST_F(Ballot, settles_releases_at_all_masters_even_if_the_first_is_silent) {
     EXPECT_EQ(all[0].time_to_settle, 30ms);
     EXPECT_EQ(all[1].time_to_settle, 30ms);
     EXPECT_EQ(all[2].time_to_settle, 60ms);
+    all[0].is_down = false;
+    all[2].connects_in(1s);
+    EXPECT_FALSE(of_watchdog.settle_releases(manual_clock::now() + 90ms)) << "it has to go on connecting";
+}
+
+TEST_F(Ballot, waits_for_the_masters_if_its_patience_is_unlimited) {
+    fake_master only;
+    only.answers(ok, 5s);
+    detail::ballot<fake_master, manual_clock> patient{std::array{&only}, std::chrono::milliseconds::max()};
+    std::error_code trouble;
+    EXPECT_EQ(patient.ask(acquire, manual_clock::now() + 10s, trouble), ok);
 }
 
 TEST_F(Ballot, drops_all_connections) {

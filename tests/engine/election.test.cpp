@@ -341,5 +341,11 @@ TEST_F(Election, releases_a_grant_that_is_not_confirmed) {
     }
 }
 
+TEST_F(Election, says_that_the_lease_is_too_short_if_it_ends_before_the_confirmation) {
+    masters.plan = {numbered, round{.error = errc::unknown_outcome}.after(1min)};
+    EXPECT_FALSE(fenced.try_lock_for(10ms, ec));
+    EXPECT_EQ(ec, errc::lease_too_short);
+}
+
 } // namespace
 } // namespace distlock::test

@@ -120,6 +120,14 @@ TEST_F(Extend, refused_leaves_the_lease_as_it_was) {
     expect_release();
 }
 
+TEST_F(Extend, may_have_shortened_the_lease_after_an_error_that_may_be_a_proxys) {
+    redis.expect(extend_to("500", same_as(token))).answers(reply::error("upstream failure"));
+    EXPECT_FALSE(lock.extend(500ms, ec));
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_LT(lock.remaining(), 500ms);
+    expect_release();
+}
+
 TEST_F(Extend, case_60_on_a_read_only_server_leaves_that_server) {
     redis.expect(extend_to("10000", same_as(token))).answers(reply::error("READONLY You can't write against"));
     EXPECT_FALSE(lock.extend(ec));

@@ -111,23 +111,31 @@ TEST_F(BareLease, never_giving_up_does_not_overflow_a_deadline) {
 
 // ---- releasing
 
-TEST_F(BareLease, a_release_that_failed_is_left_to_the_connection) {
-    const auto check = [this](errc reported) {
+TEST_F(BareLease, a_release_is_left_to_the_connection_first_and_only_repeated_if_it_fails) {
+    const auto check = [this](release_outcome outcome, std::error_code reported) {
         grant(*lease);
         redis.entrusted = 0;
-        redis.expect(del("t")).answers(yes());
-        EXPECT_EQ(lease->release(ec), release_outcome::unknown);
+        EXPECT_EQ(lease->release(ec), outcome);
         EXPECT_EQ(ec, reported);
         EXPECT_EQ(redis.entrusted, 1);
-        EXPECT_EQ(lease->last_release(), release_outcome::released);
     };
+    redis.expect(del("t")).answers(yes());
+    check(release_outcome::released, {});
+
+    redis.expect(del("t")).fails(errc::unknown_outcome);
+    redis.expect(del("t")).answers(gone());
+    check(release_outcome::released, {});
+
     redis.expect(del("t")).fails(errc::unreachable);
-    check(errc::unknown_outcome); // it may be sent after all
-    redis.expect(del("t")).fails(errc::unknown_outcome);
-    redis.expect(del("t")).fails(errc::unknown_outcome);
-    check(errc::unknown_outcome);
+    redis.expect(del("t")).fails(errc::unreachable);
+    check(release_outcome::unknown, errc::unknown_outcome); // the first may be sent after all
+
     redis.expect(del("t")).answers(reply::error("LOADING Redis is loading"));
-    check(errc::refused);
+    redis.expect(del("t")).answers(reply::error("LOADING Redis is loading"));
+    check(release_outcome::unknown, errc::refused);
+
+    redis.expect(del("t")).answers(yes()); // what is still owed, when the object is destroyed
+    redis.expect(del("t")).answers(yes());
 }
 
 TEST_F(BareLease, an_unlock_that_waits_for_its_reply_is_told_at_once_and_once) {

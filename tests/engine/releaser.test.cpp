@@ -232,23 +232,25 @@ TEST_F(Releaser, hands_its_debts_over_to_a_transport_that_takes_them) {
     EXPECT_FALSE(its.releaser.owing());
 }
 
-TEST_F(Releaser, a_paid_debt_is_entrusted_too_if_another_master_may_take_over) {
-    struct moving_pipeline : trusted_pipeline {
-        bool may_move() const noexcept { return moves; }
-        bool moves = false;
-    };
-    for (const bool moves : {false, true}) {
-        releaser_over<moving_pipeline> its;
-        its.redis.moves = moves;
-        its.redis.sends_at_once = true;
-        its.releaser.abandon(later);
-        its.redis.expect(del("t")).answers(yes());
-        if (moves) {
-            its.redis.expect(del("t")).answers(gone());
-        }
-        EXPECT_TRUE(its.releaser.pay_debts(deadline, text));
-        EXPECT_EQ(its.redis.sent(), its.redis.received());
-    }
+TEST_F(Releaser, a_repeated_release_brings_its_script_along_if_the_connection_cannot_repeat_it) {
+    releaser_over<scripted_connection> its;
+    its.releaser.abandon(later);
+    its.redis.expect(by_sha1(protocol::exclusive::release_script, "t")).fails(errc::unreachable);
+    its.redis.expect(by_text(protocol::exclusive::release_script, "t")).answers(gone());
+    EXPECT_FALSE(its.releaser.pay_debts(later, text));
+    EXPECT_TRUE(its.releaser.pay_debts(later, text));
+}
+
+TEST_F(Releaser, only_the_first_try_to_pay_a_debt_is_entrusted) {
+    releaser_over<trusted_pipeline> its;
+    its.redis.sends_at_once = true;
+    its.releaser.abandon(later);
+    its.redis.expect(by_text(protocol::exclusive::release_script, "t")).fails(errc::unknown_outcome);
+    EXPECT_FALSE(its.releaser.pay_debts(deadline, text));
+    EXPECT_EQ(its.redis.entrusted.size(), 1U);
+    its.redis.expect(by_sha1(protocol::exclusive::release_script, "t")).answers(gone());
+    EXPECT_TRUE(its.releaser.pay_debts(deadline, text));
+    EXPECT_EQ(its.redis.entrusted.size(), 1U);
 }
 
 /// As a cluster, whose execute() finds the next master if the old one is gone.

@@ -240,6 +240,12 @@ TEST(Renewal, refused_leaves_the_lease_as_it_was_and_is_tried_again) {
     EXPECT_EQ(one.tell(validity(requested, 30s)), strings{"lost k 3"});
 }
 
+TEST(Renewal, may_still_be_applied_after_an_error_that_may_be_a_proxys) {
+    lease one;
+    EXPECT_EQ(one.send_and_answer(requested + 10s, reply::error("upstream failure")), result::missed);
+    EXPECT_TRUE(one.held.extension_pending());
+}
+
 TEST(Renewal, nonsense_is_no_answer) {
     for (const auto& answer : {reply::status("OK"), reply::nil(), reply::integer(2), reply::array({})}) {
         lease one;

@@ -497,13 +497,22 @@ TEST_F(RenewalRounds, settle_releases_twice_a_second_until_their_leases_end) {
     EXPECT_EQ(server.settlings, (times{600, 1100, 1600, 2100}));
 }
 
-TEST_F(RenewalRounds, try_to_settle_a_release_ten_times_a_second_until_its_lease_ends) {
+TEST_F(RenewalRounds, try_to_settle_a_release_ten_times_a_second_for_a_ttl) {
     server.settles = false;
-    auto& a = add("a", {.ttl = 900ms}); // valid until 889
+    auto& a = add("a", {.ttl = 900ms});
     run_until(89ms);
     remove(a);
     run_until(5s);
-    EXPECT_EQ(server.settlings, (times{589, 689, 789, 889}));
+    EXPECT_EQ(server.settlings, (times{589, 689, 789, 889, 989}));
+}
+
+TEST_F(RenewalRounds, try_to_settle_the_release_of_an_adopted_lease_for_as_long_as_it_may_last) {
+    server.settles = false;
+    auto& a = add("a", {.ttl = 900ms});
+    leases.front().held.adopt(manual_clock::now(), manual_clock::now(), 900ms, 3s);
+    remove(a);
+    run_until(5s);
+    EXPECT_EQ(server.settlings.back(), 3000);
 }
 
 TEST_F(RenewalRounds, settle_for_a_tenth_of_the_released_ttl_and_250_ms_at_most) {

@@ -62,7 +62,11 @@ inline std::vector<word> by_any(const protocol::script& code, word token) {
             std::move(token)};
 }
 inline std::vector<word> del(word token) { return by_any(protocol::exclusive::release_script, std::move(token)); }
-inline std::vector<word> ask() { return {"EVALSHA", sha1_of(protocol::holder::ask_script), "1", "k"}; }
+inline std::vector<word> ask() {
+    auto words = by_any(protocol::holder::ask_script, any());
+    words.pop_back(); // it has no token
+    return words;
+}
 inline std::vector<word> keep_for(std::string ms, word token) {
     auto words = by_any(protocol::exclusive::keep_script, std::move(token));
     words.emplace_back(std::move(ms));

@@ -269,6 +269,21 @@ TEST_F(Voter, entrusts_a_release_to_the_connection_even_while_connecting_if_it_m
     EXPECT_EQ(times_entrusted(release, 1s), 0) << "it has never seen this token";
 }
 
+TEST_F(Voter, does_not_let_releases_pile_up_for_a_master_that_forbids_the_key) {
+    entrusting_master trusty;
+    detail::voter<entrusting_master, manual_clock> other{trusty, vote, patience};
+    for (const auto& answer : {reply::error("NOPERM no right to this key"), ok}) {
+        trusty.answers(answer).answers(answer);
+        for (auto* const command : {&acquire, &release}) {
+            other.begin(*command);
+            other.go_on(*command);
+            EXPECT_EQ(other.may_hold(), command == &acquire && !answer.is_error());
+        }
+        EXPECT_EQ(trusty.entrusted, answer.is_error() ? 0 : 1);
+    }
+    EXPECT_EQ(trusty.sent(), 4U);
+}
+
 TEST_F(Voter, sends_a_release_once_it_is_connected_if_the_connection_cannot_be_entrusted_with_it) {
     ask(acquire, ok);
     master.connects_in(3ms);

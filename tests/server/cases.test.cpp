@@ -203,7 +203,7 @@ TEST_F(Cases, case_09_grant_that_arrives_too_late_is_given_back) {
     EXPECT_FALSE(lock.try_lock(ec));
     EXPECT_EQ(ec, errc::lease_too_short);
     EXPECT_FALSE(lock.owns_lock());
-    EXPECT_GE(proxy.traffic().count("EVALSHA"), 1U) << "it was released";
+    EXPECT_GE(proxy.traffic().count("EVAL"), 2U) << "one at the login, and the release";
     proxy.clear();
     EXPECT_TRUE(lock.try_lock_for(20s));
     EXPECT_EQ(lock.release(), release_outcome::released);

@@ -413,6 +413,22 @@ TEST_F(OpenSsl, ALockAndItsWatchdog) {
     expect_no_keys();
 }
 
+TEST_F(OpenSsl, AServerThatHangsDuringReleaseCarriesItOutWhenItGoesOn) {
+    ask({"SCRIPT", "FLUSH"});
+    {
+        auto options = with_tls();
+        options.command_timeout = options.connect_timeout = 300ms;
+        hiredis_connection conn{server().url_tcp(), options};
+        redis_lock lock{conn, "job", {.ttl = 1min}};
+        lock.lock();
+        suspend_server();
+        std::error_code ec;
+        EXPECT_EQ(lock.release(ec), release_outcome::unknown);
+    }
+    server().resume();
+    expect_no_keys();
+}
+
 TEST_F(OpenSsl, AForkedChildLeavesTheParentsSessionAlone) {
     hiredis_connection conn{server().url_tcp(), with_tls()};
     const auto before = client_id(conn);

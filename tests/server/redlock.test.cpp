@@ -477,6 +477,16 @@ TEST_F(RedlockAtADistance, a_late_master_joins_with_the_next_extension) {
     EXPECT_TRUE(servers.is_free_at(2, "r"));
 }
 
+TEST_F(RedlockAtADistance, a_watchdog_connects_to_a_master_again_before_the_renewal_is_due) {
+    masters_of masters{urls(), patient_quorum};
+    watchdog dog{masters};
+    redlock lock{masters, "r", {.ttl = 1h, .watchdog = &dog}};
+    lock.lock();
+    auto admin = servers[1].connect_admin();
+    ASSERT_TRUE(eventually([&] { return admin.command({"CLIENT", "KILL", "TYPE", "normal"}).as_integer() > 0; }));
+    EXPECT_TRUE(eventually([&] { return admin.info("connected_clients") == "2"; }));
+}
+
 TEST_F(RedlockAtADistance, nothing_stays_at_a_late_master_however_long_the_lock_was_held) {
     masters_of masters{urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 1min}};

@@ -441,6 +441,18 @@ TEST_F(Refusals, KeyThatIsNoLock) {
     }
 }
 
+TEST_F(Refusals, ASortedSetOfChecksumsIsNotTakenForExpiredReaders) {
+    ask({"ZADD", "k", "3", "0cc175b9c0f1b6a831c399e269772661", "1700000000", "bob"});
+    ask({"EXPIRE", "k", "3600"});
+    hiredis_connection conn{server().url_unix()};
+    lock_type lock{conn, "k"};
+    std::error_code ec;
+    EXPECT_FALSE(lock.try_lock_for(20s, ec));
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_EQ(number({"ZCARD", "k"}), 2);
+    ask({"DEL", "k"});
+}
+
 TEST_F(Refusals, TooManyClients) {
     redis_server full;
     auto admin = full.connect_admin();

@@ -50,10 +50,10 @@ mistake(no_answer_is_busy redis_lock engine/acquirer.hpp "            lease_.owe
         "if (PLANTED(no_answer_is_busy)) { ec.clear(); return outcome::busy; }\n@TEXT@")
 mistake(late_grant_kept "redis_lock;fair_lock;redlock" engine/acquirer.hpp "if (now >= validity(got.sent, options_.ttl)) {"
         "if (!PLANTED(late_grant_kept) && now >= validity(got.sent, options_.ttl)) {")
-mistake(release_unconfirmed_is_done redis_lock engine/releaser.hpp "        return outcome_;\n    }\n\n    /// As send()"
+mistake(release_unconfirmed_is_done redis_lock engine/releaser.hpp "        return outcome_;\n    }\n\n    bool posted()"
         "if (PLANTED(release_unconfirmed_is_done) && unconfirmed()) { settle_as(protocol::verdict::yes); }\n@TEXT@")
 mistake(refused_clean_up_is_paid redis_lock engine/releaser.hpp
-        "!is_definite(compare_and_delete(owed.token, owed.keep_until, deadline, ec, reason))"
+        "!is_definite(compare_and_delete(owed.token, owed.keep_until, owed.is_new, deadline, ec, reason))"
         "@TEXT@ && !(PLANTED(refused_clean_up_is_paid) && !ec)")
 mistake(waits_too_long redis_lock engine/pacing.hpp "return end_of_pause(now, wanted.length);"
         "return end_of_pause(now, wanted.length) + std::chrono::seconds{PLANTED(waits_too_long) ? 1 : 0};")
@@ -120,8 +120,8 @@ mistake(half_is_enough redlock engine/votes.hpp "all.size() / 2 + 1; }"
         "all.size() / 2 + (PLANTED(half_is_enough) ? 0 : 1); }")
 mistake(rolled_back_only_where_granted redlock engine/ballot.hpp "yes + in_vain > 0"
         "yes + (PLANTED(rolled_back_only_where_granted) ? 0 : in_vain) > 0")
-mistake(not_rolled_back redlock engine/acquirer.hpp "if (server_.left_parts()) {"
-        "if (!PLANTED(not_rolled_back) && server_.left_parts()) {")
+mistake(not_rolled_back redlock engine/acquirer.hpp "if (server_.left_parts() ||"
+        "if ((!PLANTED(not_rolled_back) && server_.left_parts()) ||")
 mistake(numbers_not_written_back redlock engine/election.hpp "if (!this->protocol_.fenced() && !has_rivals()) {"
         "if (PLANTED(numbers_not_written_back) || (!this->protocol_.fenced() && !has_rivals())) {")
 mistake(silence_is_consent redlock engine/voter.hpp "vote_.become(vote::state::no_answer, trouble());"

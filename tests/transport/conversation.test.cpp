@@ -424,6 +424,60 @@ TEST_F(Conversation, with_tls_each_attempt_to_connect_gets_twice_the_time_up_to_
     }
 }
 
+TEST_F(Conversation, a_release_waits_for_two_connect_timeouts_at_most_even_if_tls_has_raised_the_limit) {
+    const auto source = std::make_shared<fake_source>(there);
+    with = std::make_unique<talk>(session{{}, {.tls = source}, source});
+    there.connecting = stream::progress::pending;
+    with->ready(in(1min));
+    with->ready(in(1min));
+    waiting_clock::time += 1min;
+    EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*ask_to_release(), bell, in(1min)); }), 2s);
+}
+
+TEST_F(Conversation, a_release_is_not_sent_over_an_unfinished_login_that_the_server_has_closed_since) {
+    there.is_silent = true;
+    ASSERT_EQ(with->ready(in(0s)), readiness::later);
+    waiting_clock::time += 1min;
+    there.is_closing = true;
+    there.while_connecting = [&] { there.is_silent = there.is_closing = false; };
+    with->wait_until_sent(*ask_to_release(), bell, in(10s));
+    EXPECT_EQ(there.streams, 2);
+    EXPECT_EQ(there.heard, (std::vector<argv>{{"DEL", "a"}}));
+}
+
+TEST_F(Conversation, a_release_is_not_sent_over_a_login_that_has_long_been_overdue) {
+    there.is_silent = true;
+    ASSERT_EQ(with->ready(in(0s)), readiness::later);
+    waiting_clock::time += 6s;
+    with->wait_until_sent(*ask_to_release(), bell, in(10s));
+    EXPECT_EQ(there.streams, 2);
+}
+
+TEST_F(Conversation, an_attempt_that_has_failed_long_ago_does_not_make_it_unready) {
+    there.is_silent = true;
+    ASSERT_EQ(with->ready(in(0s)), readiness::later);
+    waiting_clock::time += 6s;
+    EXPECT_EQ(with->ready(in(0s)), readiness::later);
+    EXPECT_EQ(there.streams, 2);
+}
+
+TEST_F(Conversation, a_release_that_went_to_an_overdue_connection_goes_over_a_new_one_too) {
+    open();
+    there.is_silent = true;
+    ask({"PING"});
+    waiting_clock::time += 6s;
+    with->wait_until_sent(*ask_to_release(), bell, in(10s));
+    EXPECT_EQ(there.streams, 2);
+    EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "a"}), 2);
+}
+
+TEST_F(Conversation, a_release_gets_its_full_time_to_connect_long_after_an_unfinished_attempt) {
+    there.connecting = stream::progress::pending;
+    ASSERT_EQ(with->ready(in(0s)), readiness::later);
+    waiting_clock::time += 1min;
+    EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*ask_to_release(), bell, in(10s)); }), 1s);
+}
+
 TEST_F(Conversation, the_login_has_a_time_limit_of_its_own) {
     there.while_connecting = [] { waiting_clock::time += 600ms; };
     there.is_silent = true;

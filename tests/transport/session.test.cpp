@@ -295,5 +295,14 @@ TEST_F(SessionWithSentinels, does_not_use_a_server_that_does_not_say_its_role) {
     EXPECT_EQ(why, "127.0.0.1:6379: NOPERM no");
 }
 
+TEST(SessionRefusal, does_not_show_a_password_by_hiding_it_in_the_usual_text) {
+    session to{{.password = "password"}, {}, nullptr};
+    to.login();
+    const auto usual = reply::error("WRONGPASS invalid username-password pair or user is disabled.");
+    std::error_code ec;
+    std::string why;
+    EXPECT_EQ(to.hear(usual, ec, why), usual);
+}
+
 } // namespace
 } // namespace distlock::detail

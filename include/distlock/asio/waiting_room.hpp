@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/first_with_time.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
 

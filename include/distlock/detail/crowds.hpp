@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/first_with_time.hpp"
 #include "distlock/detail/sleeper.hpp"
 
 #include <algorithm>
@@ -16,7 +17,7 @@
 namespace distlock::detail {
 
 /// The threads of one process that wait for locks at a server. Of those that wait for the same key, only one asks the server. When it
-/// leaves, the thread that has waited longest takes over.
+/// leaves, the thread that has waited longest takes over; or, if it has run out of time, one that has not.
 template <threading_clock Clock>
 class crowds {
 public:
@@ -40,14 +41,15 @@ public:
     /// A thread's place among them, until it has the lock or gives up.
     class place {
     public:
-        /// `key` has to outlive it. `since`: when the thread began to wait.
-        place(crowds& in, std::string_view key, time_point since)
-            : in_{in}
+        /// `key` has to outlive it. `since`: when the thread began to wait, `until`: when it gives up.
+        place(crowds& in, std::string_view key, time_point since, time_point until = time_point::max())
+            : deadline{until}
+            , in_{in}
             , key_{key}
             , since_{since} {
             const std::lock_guard guard{in_.monitor_};
             has_turn_ = std::ranges::none_of(in_.places_, [&](const place* each) { return each->key_ == key_; });
-            in_.places_.push_back(this);
+            in_.places_.insert(std::ranges::upper_bound(in_.places_, since_, {}, &place::since_), this);
         }
         place(const place&) = delete;
         place& operator=(const place&) = delete;
@@ -55,7 +57,7 @@ public:
             const std::lock_guard guard{in_.monitor_};
             std::erase(in_.places_, this);
             if (has_turn_) {
-                in_.give_turn(key_);
+                in_.give_turn(*this);
             }
         }
 
@@ -66,6 +68,8 @@ public:
             }
             return has_turn();
         }
+
+        const time_point deadline;
 
     private:
         friend crowds;
@@ -83,21 +87,21 @@ public:
     };
 
 private:
-    void give_turn(std::string_view key) noexcept {
-        place* next = nullptr;
-        for (auto* const each : places_) {
-            if (each->key_ == key && (next == nullptr || each->since_ < next->since_)) {
-                next = each;
-            }
+    void give_turn(const place& leaving) noexcept {
+        const auto is_for_key = [&](const place* each) { return each->key_ == leaving.key_; };
+        auto next = std::ranges::find_if(places_, is_for_key);
+        if (next == places_.end()) {
+            return;
         }
-        if (next != nullptr) {
-            next->has_turn_ = true;
-            next->bell_.call();
+        if (const auto now = Clock::now(); now >= leaving.deadline) {
+            next = first_with_time(places_, now, is_for_key);
         }
+        (*next)->has_turn_ = true;
+        (*next)->bell_.call();
     }
 
     typename Clock::monitor monitor_;
-    std::vector<place*> places_;
+    std::vector<place*> places_; // ordered by when they began to wait
     std::array<std::atomic<std::size_t>, 64> contended_{};
 };
 

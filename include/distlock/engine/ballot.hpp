@@ -4,6 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
 #include "distlock/detail/exchange_time.hpp"
+#include "distlock/detail/limits.hpp"
 #include "distlock/engine/exchange.hpp"
 #include "distlock/engine/voter.hpp"
 #include "distlock/engine/votes.hpp"
@@ -42,11 +43,11 @@ public:
 
     /// A master that has not answered after `patience` counts as a vote against the command.
     ballot(std::span<Conn* const> masters, milliseconds patience)
-        : patience_{patience}
+        : patience_{std::min(patience, longest_ttl)} // so that no time point overflows
         , votes_{masters.size()}
         , address_{std::to_string(masters.size()) + " masters"} {
         for (std::size_t i = 0; i < masters.size(); ++i) {
-            masters_.emplace_back(*masters[i], votes_.all[i], patience);
+            masters_.emplace_back(*masters[i], votes_.all[i], patience_);
         }
     }
     ballot(const ballot&) = delete;
@@ -149,7 +150,8 @@ public:
         stage_ = stage::over;
     }
 
-    /// See exchange. Each master gets a share of the time, so that a silent one does not use it all.
+    /// See exchange. Each master gets a share of the time, so that a silent one does not use it all. Also goes on connecting, and returns false
+    /// while that is under way: a round ends before a far master is connected, so that master would never join a lease.
     bool settle_releases(time_point until) requires(exchange<Conn>::settles_releases) {
         bool are_settled = true;
         auto left = std::ssize(masters_);
@@ -157,6 +159,7 @@ public:
             const auto now = Clock::now();
             const auto share = (std::max(until, now) - now) / left--;
             are_settled = each.connection().settle_releases(now + share) && are_settled;
+            are_settled = each.connection().ready(now) != readiness::later && are_settled;
         }
         return are_settled;
     }

@@ -159,6 +159,9 @@ private:
         protocol::command command;
         this->protocol_.confirm(command, this->key_, this->token_, this->options_.ttl, got.fence);
         const auto answer = this->server_.call(command, std::min(deadline, validity(got.sent, this->options_.ttl)), ec);
+        if (ec && Clock::now() >= validity(got.sent, this->options_.ttl)) {
+            return this->in_vain(errc::lease_too_short, "the lease was over before a quorum had confirmed it", ec);
+        }
         if (ec) {
             this->lease_.note_reason(this->server_.last_error());
             this->lease_.owe_token(Clock::now());

@@ -12,6 +12,7 @@
 #include "distlock/outcome.hpp"
 #include "distlock/protocol/command.hpp"
 #include "distlock/protocol/exclusive.hpp"
+#include "distlock/protocol/server_errors.hpp"
 #include "distlock/protocol/verdict.hpp"
 #include "distlock/reply.hpp"
 
@@ -77,8 +78,8 @@ public:
     }
     /// (A) When the lease ends, unless it is renewed.
     time_point valid_until() const noexcept { return hold_.valid_until(); }
-    /// (A) How long a new lease lasts.
-    milliseconds ttl() const noexcept { return options_.ttl; }
+    /// (A) How long the key may stay if it is not released. Not during a renewal.
+    milliseconds longest_ttl() const noexcept { return std::max(options_.ttl, hold_.longest_ttl()); }
     /// (A) How long before its end the owner wants to be warned.
     lease_clock::duration danger_zone() const noexcept { return options_.danger_zone; }
     /// (A) How much earlier than due() the renewal may be sent to join a batch.
@@ -172,8 +173,7 @@ public:
             loss_ = loss_reason::taken;
             return result::missed;
         case protocol::verdict::refused:
-            hold_.extension_failed(before_, true);
-            try_again(now);
+            failed(protocol::has_changed_nothing(answer.text()) ? errc::unreachable : errc::unknown_outcome, now);
             return result::missed;
         default:
             hold_.extension_unknown(sent_, ttl_);

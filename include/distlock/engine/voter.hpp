@@ -174,17 +174,18 @@ private:
 
     void entrust(const protocol::command& release, time_point until, std::error_code& ec) {
         if constexpr (entrusts) {
-            conn_.entrust(release.argv(), until, ec);
-        } else {
-            conn_.send(release.argv(), until, ec);
+            if (!is_forbidden_) { // or the connection would repeat the release of every lock that the other masters grant
+                return conn_.entrust(release.argv(), until, ec);
+            }
         }
+        conn_.send(release.argv(), until, ec);
     }
 
     /// Reads the replies to earlier commands, which were decided without this master.
     void read_late_replies() {
         for (auto before = conn_.received(); before < conn_.sent(); before = conn_.received()) {
             std::error_code lost;
-            note_late(conn_.try_receive(lost));
+            note(conn_.try_receive(lost));
             if (conn_.received() == before) {
                 break;
             }
@@ -192,10 +193,17 @@ private:
         }
     }
 
-    /// A master that is always the last to answer could not tell us otherwise that it has forgotten a script, and would never vote again.
-    void note_late(const std::optional<reply>& answer) noexcept {
-        if (answer && answer->is_error() && protocol::remedy_for(answer->text()) == protocol::remedy::whole_text) {
+    /// Notes what a reply says about the master, even if it comes too late to count. Otherwise a master that is always the last to answer could not
+    /// tell us that it has forgotten a script, and would never vote again.
+    void note(const std::optional<reply>& answer) noexcept {
+        if (!answer) {
+            return;
+        }
+        const auto error = answer->is_error() ? std::string_view{answer->text()} : std::string_view{};
+        if (protocol::remedy_for(error) == protocol::remedy::whole_text) {
             taught_.clear();
+        } else {
+            is_forbidden_ = protocol::forbids_scripts(error);
         }
     }
 
@@ -224,8 +232,8 @@ private:
         } else if (!answer) {
             return false;
         }
+        note(answer);
         if (conn_.received() < ticket_) { // that was the end of an earlier command
-            note_late(answer);
             owes_since_ = Clock::now();
             return true;
         }
@@ -240,7 +248,6 @@ private:
         if (answer->is_error()) {
             const auto remedy = protocol::remedy_for(answer->text());
             if (remedy == protocol::remedy::whole_text && code_ != nullptr) {
-                taught_.clear();
                 send(command);
                 return is_asked();
             }
@@ -248,6 +255,9 @@ private:
                 conn_.drop();
             }
             vote_.become(vote::state::refused, answer->text());
+            if (entrusts && is_forbidden_ && protocol::redlock::grants(command)) { // see begin()
+                vote_.may_hold = false;
+            }
         } else {
             const bool says_no = answer->is_nil() || (answer->is_integer() && answer->as_integer() <= 0);
             vote_.become(says_no ? vote::state::no : vote::state::yes);
@@ -270,6 +280,7 @@ private:
     time_point owes_since_{}; // since when it owes us the next reply
     std::uint64_t ticket_ = 0;
     bool was_told_ = false;                         // this round's release was sent to it
+    bool is_forbidden_ = false;                     // its latest reply says that we lack a right
     int rejoins_ = 0;                               // how often it was asked to restore the key in this round
     const protocol::script* code_ = nullptr;        // the script that it is asked to run
     const protocol::script* round_code_ = nullptr;  // the one with which this round began

@@ -36,16 +36,6 @@ private:
     static constexpr lease_clock::time_point uncountable = lease_clock::time_point::max();
 };
 
-/// Returns the first waiter that has a second left, or else the one with most time. It goes next after one that has run out of time: in the order of
-/// arrival, each in a backlog of timed waits would get its turn too late to ask the server.
-template <class Waiters>
-auto first_with_time(Waiters& all, lease_clock::time_point now) {
-    const auto enough = now + std::chrono::seconds{1};
-    return std::ranges::max_element(all, {}, [enough](const auto& each) {
-        return std::min(std::optional{each->deadline}.value_or(enough), enough);
-    });
-}
-
 /// The error text for a limit that is not valid.
 inline constexpr auto complaint_about_wait = "the wait is longer than the clock can count";
 

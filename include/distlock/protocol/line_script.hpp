@@ -42,10 +42,11 @@ local function look_at(i)
   held = pcall_('get', lock)
   holders, ours = held and alone or 0, held == token
   if type(held) == 'table' then
-    -- Our zsets hold tokens, and expire. Any other key belongs to another program: leave it alone, and fail with the error of GET. A release
-    -- goes on, because it may have more locks to free.
-    local one = (pcall_('zrange', lock, 0, 0)[1] or ''):gsub('^released%.', '') .. '|'
-    if one:find(any_token .. '|') ~= 1 or call('pttl', lock) < 0 then
+    -- Our zsets hold tokens with times in ms, and expire. Any other key belongs to another program: leave it alone, and fail with the error of
+    -- GET. A release goes on, because it may have more locks to free.
+    local first = pcall_('zrange', lock, 0, 0, 'withscores')
+    local one = (first[1] or ''):gsub('^released%.', '') .. '|'
+    if one:find(any_token .. '|') ~= 1 or tonumber(first[2]) < now / 2 or call('pttl', lock) < 0 then
       return op == 'release' and held.err:find('WRONGTYPE') or call('get', lock)
     end
     call('zremrangebyscore', lock, '-inf', '(' .. now)
@@ -120,26 +121,28 @@ if op == 'release' then
   for i = 1, #KEYS do
     waiting, asked = ARGV[2 * i + 2], ARGV[2 * i + 3]
     look_at(i)
-    local was_ours, keep, single = ours, 0, holders == alone
+    local was_ours, single = ours, holders == alone
+    local keep = ours and ms > 0 and math.min(ms, call('pttl', lock)) or 0
+    -- While a cluster moves the slot, it refuses commands on a key that is gone. So what keeps the lock taken is written first. (A server without
+    -- memory allows that only after another write.)
+    local is_kept = keep > 0 and pcall(function()
+      call('pexpire', lock, call('pttl', lock))
+      hold(single and 'released' or 'released.' .. token, single and 1 or 2, keep)
+    end)
     if not ours then
       not_ours(lock, held)
       answer = math.min(answer, single and -1 or 0)
-    else
-      if ms > 0 then keep = math.min(ms, call('pttl', lock)) end
-      if single then
-        call('del', lock)
-        holders = 0
-      else
-        call('zrem', lock, token)
-        -- While a cluster moves the slot, it refuses commands on a key that is gone.
-        pcall(trim)
-        pcall(look_at, i)
-      end
+    elseif not single then
+      call('zrem', lock, token)
+      pcall(trim)
+      pcall(look_at, i)
+    elseif not is_kept then
+      call('del', lock)
+      holders = 0
     end
     pcall(function() -- whatever is wrong with the other keys, the lock is free
       if not was_ours then leave(token) end
-      if keep == 0 then return admit() end
-      hold(single and 'released' or 'released.' .. token, single and 1 or 2, keep)
+      if not is_kept then return admit() end
       local who = waiter(0)
       -- A waiter does not listen during such a pause, and another holder may leave earlier.
       if who then ring(who, single and math.min(keep + 1, 1000) or 0) end
@@ -283,6 +286,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "7c43853ecbf1c196bfc5e005060cbb2112030321"};
+inline constexpr script line_script{line_text.text(), "86b816c338ffd4a02afbcc5bee492542eafccf55"};
 
 } // namespace distlock::protocol

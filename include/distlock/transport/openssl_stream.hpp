@@ -178,8 +178,9 @@ private:
         }
         ERR_clear_error();
         // (An empty name would accept any certificate.)
+        // SSL_ctrl() is the macro SSL_set_tlsext_host_name() without its cast, which breaks builds with -Wold-style-cast -Werror.
         return !name.empty() && X509_VERIFY_PARAM_set1_host(wanted, name.data(), name.size()) == 1 &&
-               SSL_set_tlsext_host_name(tls_.get(), name.c_str()) == 1;
+               SSL_ctrl(tls_.get(), SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name, name.data()) == 1;
     }
 
     /// Runs one operation of OpenSSL, and receives what it needs for that. If it returns 0 or less, `error` is set as by
