@@ -59,8 +59,7 @@ struct asio_state {
         : server{std::move(over)}
         , is_shared{is_for_several}
         , gives_up_after{options.give_up_after}
-        , asks_for{std::to_string(options.ttl.count()) + ' ' + std::to_string(options.replicas) + ' ' +
-                   std::to_string(gives_up_after.count()) + ' '}
+        , asks_for{std::to_string(options.replicas) + ' ' + std::to_string(gives_up_after.count()) + ' '}
         , keys{(text_of(what) + ...)}
         , lock{server->conn, std::move(what)..., std::move(options)} {
         asks_for += lock.key();
