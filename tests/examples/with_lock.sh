@@ -163,7 +163,7 @@ inspect)
     [[ $out =~ ^held\ by\ $HOSTNAME:[0-9]+,\ for\ [23][0-9]\ s\ more\ unless\ renewed$ ]] || fail "inspect: $out"
     run "$with_lock" --min-hold 30s often -- true
     run "$with_lock" --inspect often
-    [[ $out =~ ^released,\ but\ nobody\ gets\ it\ for\ [23][0-9]\ s\ more$ ]] || fail "inspect after the job: $out"
+    [[ $out =~ ^released,\ but\ kept\ by\ --min-hold\ for\ [23][0-9]\ s\ more$ ]] || fail "inspect after the job: $out"
     cli set job "$(printf 'secret')" >"$folder/set"
     run "$with_lock" --inspect job
     expect 'a lock that is not ours' "$code $out" '0 held by an owner without a name, without an end'
@@ -234,11 +234,11 @@ signals)
     [[ ! -e $folder/ran ]] || fail 'it ran without the lock'
     ;;
 nested)
+    start_server
     code=0
     DISTLOCK_KEY=job "$with_lock" job -- true 2>&- || code=$?
     expect 'exit code after a warning to a closed stderr' "$code" 0
     # The outer one has to kill a step that ignores TERM. The inner one still releases its lock.
-    start_server
     start --ttl 4s outer -- sh -c '"$@"; :' - "$with_lock" --ttl 1h job -- "${stubborn[@]}"
     eventually there alive
     kill -TERM "$pid"

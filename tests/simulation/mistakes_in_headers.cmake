@@ -134,10 +134,8 @@ mistake(last_question_is_answered_first redis_lock transport/question_queue.hpp 
         "auto& oldest = *(PLANTED(last_question_is_answered_first) ? asked_.last() : asked_.first());")
 mistake(release_is_lost_with_its_stream "redis_lock;redlock" transport/question_queue.hpp "if (each->is_release) {"
         "if (each->is_release && !PLANTED(release_is_lost_with_its_stream)) {")
-mistake(refused_release_is_done "redis_lock;redlock" protocol/server_errors.hpp
-        "constexpr bool may_release_later(std::string_view text, std::chrono::nanoseconds age) noexcept {"
-        "inline bool may_release_later(std::string_view text, std::chrono::nanoseconds age) noexcept {
-    if (PLANTED(refused_release_is_done)) { return false; }")
+mistake(refused_release_is_done "redis_lock;redlock" protocol/server_errors.hpp "return !has_code(text, \"WRONGTYPE\") &&"
+        "return !PLANTED(refused_release_is_done) && !has_code(text, \"WRONGTYPE\") &&")
 mistake(silent_streams_are_kept "redis_lock;redlock" transport/conversation.hpp "std::max(next->sent_at, heard_at_) + next->patience;"
         "std::max(next->sent_at, heard_at_) + next->patience + std::chrono::hours{PLANTED(silent_streams_are_kept) ? 1 : 0};")
 mistake(old_stream_is_not_ended redis_lock transport/session.hpp "if (old_.is_known()) {"

@@ -136,7 +136,7 @@ int line_model::release(const std::string& token, std::int64_t min_hold) {
     if (found == 1) {
         keep = std::min(min_hold, left());
         holders_.erase(token);
-        if (left() == 0) { // their leases end in this ms, and PEXPIREAT deletes the key
+        if (keep == 0 && left() == 0) { // their leases end in this ms, and PEXPIREAT deletes the key
             holders_.clear();
         }
     } else {
