@@ -129,7 +129,7 @@ private:
             // commands.
             command.send_whole_text();
             entrust(command, now, ec);
-            was_told_ = entrusts || ec != errc::unreachable;
+            was_told_ = (entrusts && !is_forbidden_) || ec != errc::unreachable;
         } else if (!was_told_) {
             read_late_replies();
         }
