@@ -284,7 +284,7 @@ TEST_F(Voter, does_not_let_releases_pile_up_for_a_master_that_forbids_the_key) {
     EXPECT_EQ(trusty.sent(), 4U);
 }
 
-TEST_F(Voter, sends_a_release_that_it_has_not_entrusted_once_it_is_connected) {
+TEST_F(Voter, entrusts_a_release_if_the_master_has_forbidden_the_key_after_granting_it) {
     entrusting_master trusty;
     detail::voter<entrusting_master, manual_clock> other{trusty, vote, patience};
     trusty.answers(ok).answers(reply::error("NOPERM no right to this key")).answers(done);
@@ -292,13 +292,9 @@ TEST_F(Voter, sends_a_release_that_it_has_not_entrusted_once_it_is_connected) {
         other.begin(*command);
         other.go_on(*command);
     }
-    trusty.connects_in(3ms);
     other.begin(release);
     other.go_on(release);
-    manual_clock::advance(3ms);
-    other.go_on(release);
-    EXPECT_EQ(vote.is, state::yes);
-    EXPECT_EQ(trusty.sent(), 3U);
+    EXPECT_EQ(trusty.entrusted, 1);
 }
 
 TEST_F(Voter, sends_a_release_once_it_is_connected_if_the_connection_cannot_be_entrusted_with_it) {

@@ -129,7 +129,7 @@ private:
             // commands.
             command.send_whole_text();
             entrust(command, now, ec);
-            was_told_ = (entrusts && !is_forbidden_) || ec != errc::unreachable;
+            was_told_ = entrusts || ec != errc::unreachable;
         } else if (!was_told_) {
             read_late_replies();
         }
@@ -174,7 +174,8 @@ private:
 
     void entrust(const protocol::command& release, time_point until, std::error_code& ec) {
         if constexpr (entrusts) {
-            if (!is_forbidden_) { // or the connection would repeat the release of every lock that the other masters grant
+            // The connection must not repeat, to a master that forbids the key, the release of every lock that the others grant.
+            if (!is_forbidden_ || vote_.may_hold) {
                 return conn_.entrust(release.argv(), until, ec);
             }
         }
