@@ -5,8 +5,8 @@
 #
 #   mistake(<name> "<workload>..." <header> <text> <replacement>)     in the replacement @TEXT@ stands for the text
 #
-# The text has to stand in the header, so a mistake cannot fade away when the code changes. One that needs two places has a second
-# line, without a workload.
+# The text has to stand in the header, so a mistake cannot fade away when the code changes. One that needs several places has more
+# lines, without a workload.
 
 set(copies ${CMAKE_CURRENT_BINARY_DIR}/with_mistakes)
 set(mistaken_headers "")
@@ -146,6 +146,8 @@ mistake(unanswered_release_is_done redis_lock_over_a_cluster transport/cluster_n
         "        if (PLANTED(unanswered_release_is_done)) { releases_.clear(); return; }\n@TEXT@")
 mistake(demoted_master_is_kept redis_lock_over_sentinels engine/exchange.hpp "if (!ec && has_remedy(answer, protocol::remedy::reconnect)) {"
         "if (!ec && !PLANTED(demoted_master_is_kept) && has_remedy(answer, protocol::remedy::reconnect)) {")
+mistake(demoted_master_is_kept "" transport/conversation.hpp "server_is_ = std::max(server_is_, fit::wrong);"
+        "if (!PLANTED(demoted_master_is_kept)) { @TEXT@ }")
 mistake(demoted_master_is_kept "" transport/master_check.hpp "!doubts) || until <= now) {"
         "!doubts) || until <= now || PLANTED(demoted_master_is_kept)) {")
 

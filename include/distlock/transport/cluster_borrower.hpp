@@ -29,7 +29,7 @@
 namespace distlock::detail {
 
 /// A lock's transport to a cluster: sends each command to the master of its keys' slot, and follows the slot if it has moved. For one thread at a
-/// time.
+/// time. (It is long because it has the optional members of a transport too.)
 template <threading_clock Clock>
 class cluster_borrower {
 public:
