@@ -31,20 +31,18 @@ bool extends(const resp::argv& argv) {
 }
 
 /// Takes many locks, and returns whether the proxy sees the renewals of all of them while it holds the first one back.
-/// With `needs_text`, only those count that bring the script's text.
 template <class Lock, class To>
-bool renews_together(To& to, fault_proxy& way, bool needs_text) {
-    const auto counts = [=](const resp::argv& argv) { return extends(argv) && (!needs_text || argv[0] == "EVAL"); };
+bool renews_together(To& to, fault_proxy& way, const std::string& held) {
     watchdog dog{to};
     std::deque<Lock> locks;
     for (std::size_t i = 0; i < many; ++i) {
         locks.emplace_back(to, "k" + std::to_string(i), lock_options{.ttl = 3s, .watchdog = &dog}).lock();
     }
-    way.on({counts}, fault::hold_request());
+    way.on({[&](const resp::argv& argv) { return extends(argv) && argv[0] == held; }}, fault::hold_request());
     const bool all = way.wait_for([&](const proxy_traffic& traffic) {
         std::set<std::string> renewed;
         for (const auto& each : traffic.commands) {
-            if (counts(each)) {
+            if (extends(each) && each[0] == held) {
                 renewed.insert(each[3]);
             }
         }
@@ -59,15 +57,14 @@ TEST(RenewalsTogether, a_server_that_does_not_know_the_script_gets_its_text_for_
     redis_server server;
     fault_proxy way{server};
     hiredis_connection redis{way.url_unix()};
-    EXPECT_TRUE(renews_together<redis_lock<hiredis_connection>>(redis, way, true));
+    EXPECT_TRUE(renews_together<redis_lock<hiredis_connection>>(redis, way, "EVAL"));
 }
 
 TEST(RenewalsTogether, a_quorum_is_asked_for_all) {
     std::deque<redis_server> servers(2);
     fault_proxy way{servers[0]};
     quorum<hiredis_connection> masters{{way.url_unix(), servers[1].url_unix()}, {.patience = 5s}};
-    // Which of them bring the text depends on how they fall into batches.
-    EXPECT_TRUE(renews_together<redlock<hiredis_connection>>(masters, way, false));
+    EXPECT_TRUE(renews_together<redlock<hiredis_connection>>(masters, way, "EVAL"));
 }
 
 } // namespace
