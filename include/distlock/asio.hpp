@@ -22,6 +22,7 @@
 #include "distlock/asio/work.hpp"
 #include "distlock/clock.hpp"
 #include "distlock/cluster.hpp"
+#include "distlock/detail/several_keys.hpp"
 #include "distlock/engine/renewer.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
@@ -160,6 +161,10 @@ public:
         std::constructible_from<Lock, connection&, std::vector<std::string>, lock_options>
         : its_{make(over, false, std::move(options), std::move(keys))} {}
     /// @}
+    /// Only a multi_lock takes several keys.
+    basic_asio_lock(basic_asio_pool<connection>&, detail::use_a_multi_lock_for_several_keys,
+                    lock_options = {}) requires std::constructible_from<Lock, connection&, std::string, lock_options>
+    = delete;
     basic_asio_lock(const basic_asio_lock&) = delete;
     basic_asio_lock& operator=(const basic_asio_lock&) = delete;
     /// Releases the lock if it is held. Does not wait.

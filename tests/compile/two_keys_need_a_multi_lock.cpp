@@ -1,0 +1,26 @@
+// SPDX-License-Identifier: MIT
+#include "silent_connection.hpp"
+
+#include <distlock/fair_lock.hpp>
+#include <distlock/multi_lock.hpp>
+#include <distlock/read_write_lock.hpp>
+#include <distlock/redis_lock.hpp>
+#include <distlock/semaphore.hpp>
+
+using conn = silent_connection;
+
+void use(conn& server, const char* first, const char* last) {
+    distlock::multi_lock both{server, {"a", "bc"}};
+    distlock::redis_lock range{server, {first, last}};
+#ifdef REJECT
+    distlock::redis_lock<conn> lock(server, {"a", "bc"});                  // says: ambiguous
+    distlock::fair_lock<conn> fair(server, {"a", "bc"}, {.fenced = true}); // says: ambiguous
+    distlock::read_write_lock<conn> shared(server, {"a", "bc"});           // says: ambiguous
+    distlock::semaphore<conn> some(server, {"a", "bc"}, 2);                // says: ambiguous
+#else
+    distlock::redis_lock lock{server, {"a"}};
+    distlock::fair_lock fair{server, {"abc", 2}, {.fenced = true}};
+    distlock::read_write_lock shared{server, "a"};
+    distlock::semaphore some{server, "a", 2};
+#endif
+}
