@@ -111,5 +111,21 @@ TEST(Url, what_is_malformed_is_refused_without_being_shown) {
     }
 }
 
+TEST(Url, common_mistakes_are_named) {
+    const auto complaint = [](std::string_view url) -> std::string {
+        try {
+            parse_url(url);
+            return {};
+        } catch (const std::system_error& error) {
+            return error.what();
+        }
+    };
+    EXPECT_NE(complaint("redis://bob:ab/cd@h").find("write a / in the password as %2F"), std::string::npos);
+    EXPECT_NE(complaint("redis://:a,b?cd@h:1").find("a ? as %3F"), std::string::npos);
+    EXPECT_NE(complaint("redis://h:1,i:2").find("several hosts"), std::string::npos);
+    EXPECT_NE(complaint("redis://h,i").find("several hosts"), std::string::npos);
+    EXPECT_NE(complaint("redis://bob:a,b@h:x").find("the port is not a number"), std::string::npos);
+}
+
 } // namespace
 } // namespace distlock

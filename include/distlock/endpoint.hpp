@@ -125,11 +125,16 @@ inline endpoint parse_url(std::string_view url) {
         }
         out.path = detail::percent_decoded(path);
     } else {
+        const bool has_late_login = path.find('@') != path.npos || query.find('@') != query.npos;
+        if (authority.find(',') != authority.npos && !has_late_login) {
+            detail::refuse_url("it names several hosts, and only one is possible here");
+        }
         if (const auto port = authority.rfind(':'); port != authority.npos && !authority.ends_with(']')) {
-            out.port = detail::url_number<std::uint16_t>(authority.substr(port + 1), 65535,
-                                                         "the port is not a number from 1 to 65535");
+            const auto* const bad_port = has_late_login ? "write a / in the password as %2F, and a ? as %3F"
+                                                        : "the port is not a number from 1 to 65535";
+            out.port = detail::url_number<std::uint16_t>(authority.substr(port + 1), 65535, bad_port);
             if (out.port == 0) {
-                detail::refuse_url("the port is not a number from 1 to 65535");
+                detail::refuse_url(bad_port);
             }
             authority = authority.substr(0, port);
         }

@@ -285,8 +285,8 @@ std::shared_ptr<shared_server> open_sentinels(std::string url, const hiredis_opt
         const bool has_port = host.find(':', host.rfind(']') + 1) != host.npos;
         urls.push_back(sentinels.scheme + host + (has_port ? "" : ":26379"));
     }
-    std::shared_ptr<hiredis_connection> found =
-        std::make_shared<sentinel_connection>(urls, name.empty() ? name : name.substr(1), std::move(how));
+    std::shared_ptr<hiredis_connection> found = std::make_shared<sentinel_connection>(
+        urls, name.empty() ? name : detail::percent_decoded(name.substr(1)), std::move(how));
     return over(std::move(found));
 }
 

@@ -10,8 +10,10 @@
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <memory>
 #include <string>
 #include <system_error>
@@ -41,12 +43,19 @@ struct openssl {
     }
 
 private:
+    [[noreturn]] static void refuse(const std::string& why) {
+        throw std::system_error{errc::invalid_argument, "TLS: " + why};
+    }
+
     detail::openssl_ptr<SSL_CTX> make_context() const {
         const auto require = [](bool done, const std::string& what) {
             if (!done) {
-                throw std::system_error{errc::invalid_argument, "TLS: " + what + ": " + detail::openssl_complaint()};
+                refuse(what + ": " + detail::openssl_complaint());
             }
         };
+        if (certificate_file.empty() && !key_file.empty()) {
+            refuse("a key_file needs a certificate_file");
+        }
         ERR_clear_error();
         detail::openssl_ptr<SSL_CTX> made{SSL_CTX_new(TLS_client_method())};
         auto* const context = made.get();
@@ -62,6 +71,9 @@ private:
             require(SSL_CTX_load_verify_locations(context, ca_file.c_str(), nullptr) == 1, ca_file);
         }
         if (!ca_directory.empty()) {
+            if (::access((ca_directory + "/.").c_str(), X_OK) != 0) { // OpenSSL only looks there during a handshake
+                refuse(ca_directory + ": " + std::generic_category().message(errno));
+            }
             require(SSL_CTX_load_verify_locations(context, nullptr, ca_directory.c_str()) == 1, ca_directory);
         }
         if (ca_file.empty() && ca_directory.empty()) {

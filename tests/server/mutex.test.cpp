@@ -61,6 +61,7 @@ TEST(MutexUrls, one_server_and_the_master_that_sentinels_name) {
     watcher.connect_admin().command({"ACL", "SETUSER", "default", "resetpass", ">a&b"});
     const auto named = "redis+sentinel://" + visitors_login + hosts(watcher.port()) + "/mymaster";
     expect_lock(named + "?sentinel_password=a%26b", master);
+    expect_lock(named.substr(0, named.size() - 1) + "%72?sentinel_password=a%26b", master); // the name's last letter
     expect_lock(named + "/3?sentinel_user=default&sentinel_password=a%26b", master, "3");
 }
 

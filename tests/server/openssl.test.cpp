@@ -174,6 +174,8 @@ TEST_F(OpenSsl, FilesThatAreOfNoUseAreRefusedAtOnce) {
     };
     EXPECT_EQ(refused({.ca_file = "/none.pem"}).find("TLS: /none.pem: No such file or directory"), 0U);
     EXPECT_EQ(refused({.certificate_file = "/none.pem"}).find("TLS: /none.pem: No such file or directory"), 0U);
+    EXPECT_EQ(refused({.ca_directory = "/none"}).find("TLS: /none: No such file or directory"), 0U);
+    EXPECT_EQ(refused({.key_file = "key.pem"}).find("TLS: a key_file needs a certificate_file"), 0U);
     authority other;
     const auto message =
         refused({.certificate_file = trusted().issue("IP:127.0.0.1"), .key_file = other.issue("IP:127.0.0.1")});
