@@ -396,8 +396,7 @@ TEST_F(Conversation, connects_step_by_step_for_a_caller_that_cannot_wait) {
     there.connecting = stream::progress::pending;
     EXPECT_EQ(with->ready({}), readiness::later);
     there.connecting = stream::progress::connected;
-    EXPECT_EQ(with->ready({}), readiness::later) << "it still has to log in";
-    EXPECT_EQ(with->ready({}), readiness::now);
+    EXPECT_EQ(with->ready({}), readiness::now) << "the reply to the login is there too";
     EXPECT_EQ(time_taken_by([&] { EXPECT_EQ(with->ready(in(1s)), readiness::now); }), 0s);
 
     there.is_closing = true;
