@@ -15,15 +15,17 @@ namespace {
 using namespace std::chrono_literals;
 using all_waiters = crowds<lease_clock>;
 
+constexpr auto no_deadline = lease_clock::time_point::max();
+
 lease_clock::time_point since(lease_clock::duration age) { return lease_clock::now() - age; }
 
 bool has_turn(all_waiters::place& it) { return it.wait({}, {}); }
 
 TEST(Crowds, one_for_each_key_has_the_turn) {
     all_waiters waiting;
-    all_waiters::place first{waiting, "a", since(0s)};
-    all_waiters::place second{waiting, "a", since(0s)};
-    all_waiters::place other{waiting, "b", since(0s)};
+    all_waiters::place first{waiting, "a", since(0s), no_deadline};
+    all_waiters::place second{waiting, "a", since(0s), no_deadline};
+    all_waiters::place other{waiting, "b", since(0s), no_deadline};
     EXPECT_TRUE(has_turn(first));
     EXPECT_FALSE(has_turn(second));
     EXPECT_TRUE(has_turn(other));
@@ -41,10 +43,10 @@ TEST(Crowds, remembers_which_key_was_contended) {
 TEST(Crowds, who_has_waited_for_longest_is_next) {
     all_waiters waiting;
     std::optional<all_waiters::place> first;
-    first.emplace(waiting, "a", since(1s));
-    all_waiters::place late{waiting, "a", since(0s)};
+    first.emplace(waiting, "a", since(1s), no_deadline);
+    all_waiters::place late{waiting, "a", since(0s), no_deadline};
     std::optional<all_waiters::place> early;
-    early.emplace(waiting, "a", since(5s)); // it waited before, left, and is back
+    early.emplace(waiting, "a", since(5s), no_deadline); // it waited before, left, and is back
     EXPECT_TRUE(has_turn(*first));
     EXPECT_FALSE(has_turn(*early)) << "the turn is not taken from anybody";
     first.reset();
@@ -59,10 +61,10 @@ TEST(Crowds, after_one_that_has_run_out_of_time_the_first_with_enough_of_it_is_n
     std::optional<all_waiters::place> first;
     first.emplace(waiting, "a", since(5s), since(0s));
     all_waiters::place hurried{waiting, "a", since(4s), since(0s)};
-    const all_waiters::place other{waiting, "b", since(3s)};
+    const all_waiters::place other{waiting, "b", since(3s), no_deadline};
     std::optional<all_waiters::place> patient;
     patient.emplace(waiting, "a", since(2s), lease_clock::now() + 1h);
-    all_waiters::place endless{waiting, "a", since(1s)};
+    all_waiters::place endless{waiting, "a", since(1s), no_deadline};
     first.reset();
     EXPECT_TRUE(has_turn(*patient));
     EXPECT_FALSE(has_turn(hurried));
@@ -73,9 +75,9 @@ TEST(Crowds, after_one_that_has_run_out_of_time_the_first_with_enough_of_it_is_n
 
 TEST(Crowds, the_next_one_is_woken) {
     all_waiters waiting;
-    auto first = std::make_unique<all_waiters::place>(waiting, "a", since(0s));
+    auto first = std::make_unique<all_waiters::place>(waiting, "a", since(0s), no_deadline);
     std::jthread next{[&] {
-        all_waiters::place mine{waiting, "a", since(0s)};
+        all_waiters::place mine{waiting, "a", since(0s), no_deadline};
         EXPECT_TRUE(mine.wait(lease_clock::now() + 1min, {}));
     }};
     first.reset();
@@ -83,8 +85,8 @@ TEST(Crowds, the_next_one_is_woken) {
 
 TEST(Crowds, a_stop_and_a_deadline_end_the_wait) {
     all_waiters waiting;
-    const all_waiters::place first{waiting, "a", since(0s)};
-    all_waiters::place second{waiting, "a", since(0s)};
+    const all_waiters::place first{waiting, "a", since(0s), no_deadline};
+    all_waiters::place second{waiting, "a", since(0s), no_deadline};
     const auto begun = lease_clock::now();
     EXPECT_FALSE(second.wait(begun + 20ms, {}));
     EXPECT_GE(lease_clock::now(), begun + 20ms);

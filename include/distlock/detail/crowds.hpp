@@ -42,7 +42,7 @@ public:
     class place {
     public:
         /// `key` has to outlive it. `since`: when the thread began to wait, `until`: when it gives up.
-        place(crowds& in, std::string_view key, time_point since, time_point until = time_point::max())
+        place(crowds& in, std::string_view key, time_point since, time_point until)
             : deadline{until}
             , in_{in}
             , key_{key}

@@ -277,12 +277,14 @@ private:
     /// round trip of its own.
     void send_again(const reply& said, const node& to, time_point deadline) {
         auto& next = at(to);
-        bool goes = false;
+        const auto& first = posted_.front();
+        const auto has_same_reply = [&](const question& other) {
+            return other.asked && other.asked->is_settled() && other.asked->answer == said;
+        };
+        bool goes = false; // a command that follows another one goes if that does
         for (auto& each : posted_) {
-            const bool is_first = &each == &posted_.front();
-            if (is_first || !each.follows) {
-                goes = is_first ||
-                       (!posted_.front().ec && each.asked && each.asked->is_settled() && each.asked->answer == said);
+            if (&each == &first || !each.follows) {
+                goes = &each == &first || (!first.ec && has_same_reply(each));
                 if (goes && protocol::has_code(said.text(), "ASK")) {
                     next.ask_before_next();
                 }

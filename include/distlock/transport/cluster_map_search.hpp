@@ -49,8 +49,8 @@ public:
     /// Asks `sources` in their order, until one gives the map, all have failed, or `until`.
     result run(std::span<const node* const> sources, time_point until, const std::stop_token& stop) {
         using std::chrono::milliseconds;
-        constexpr milliseconds moment{
-            10}; // only the newest question is waited for, and the others are looked at this often
+        // Only the newest question is waited for. The others are looked at this often.
+        constexpr milliseconds moment{10};
         const auto begun = Clock::now();
         const auto head_start =
             std::clamp<lease_clock::duration>((until - begun) / 4, milliseconds{25}, milliseconds{100});
@@ -63,11 +63,8 @@ public:
             found.in_vain.push_back(&each.to);
         }
         for (bool is_over = false; !is_over && found.ranges.empty();) {
-            const auto next = std::ranges::find_if(
-                sources, [&](const node* each) { return std::ranges::count(found.in_vain, each) == 0; });
-            if (next != sources.end() && (open_.empty() || Clock::now() - open_.back().asked_at >= head_start)) {
-                found.in_vain.push_back(*next);
-                open_.emplace_back(**next);
+            if (open_.empty() || Clock::now() - open_.back().asked_at >= head_start) {
+                ask_next(sources, found);
             }
             if (open_.empty()) {
                 break;
@@ -97,6 +94,15 @@ private:
         time_point asked_at = Clock::now();
         typename borrower<Clock>::handle asked = by.ask(std::array<std::string_view, 2>{"CLUSTER", "SLOTS"});
     };
+
+    /// Asks the first node that has not been asked yet, if there is one.
+    void ask_next(std::span<const node* const> sources, result& found) {
+        const auto is_new = [&](const node* each) { return std::ranges::count(found.in_vain, each) == 0; };
+        if (const auto next = std::ranges::find_if(sources, is_new); next != sources.end()) {
+            found.in_vain.push_back(*next);
+            open_.emplace_back(**next);
+        }
+    }
 
     /// Does not wait. Returns true if the node has answered or failed.
     static bool hear(inquiry& one, result& found) {
