@@ -12,7 +12,7 @@ set(DISTLOCK_BUILD_BENCH ${parts} CACHE STRING "Build the benchmarks: ON, OFF or
 set(DISTLOCK_BUILD_EXAMPLES ${parts} CACHE STRING "Build the examples: ON, OFF or AUTO")
 option(DISTLOCK_INSTALL "Install the headers and the package files" ${PROJECT_IS_TOP_LEVEL})
 
-list(APPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
+list(PREPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake) # a parent project may have a Findhiredis.cmake too
 find_package(Threads REQUIRED)
 find_package(hiredis)
 find_package(OpenSSL QUIET)

@@ -15,12 +15,17 @@ if(TARGET distlock::mutex) # installed as a library
     return()
 endif()
 # distlock::mutex is <distlock/mutex.hpp>, for programs in C++11 or later.
-add_library(distlock_mutex EXCLUDE_FROM_ALL ${distlock_include}/distlock/mutex.cpp)
+set(distlock_mutex_type STATIC) # nothing would install a shared library with the user's program
+if(DISTLOCK_INSTALL AND BUILD_SHARED_LIBS)
+    set(distlock_mutex_type SHARED)
+endif()
+add_library(distlock_mutex ${distlock_mutex_type} EXCLUDE_FROM_ALL ${distlock_include}/distlock/mutex.cpp)
 add_library(distlock::mutex ALIAS distlock_mutex)
 # Hide the symbols, or those from our standard library could clash with another standard library in the program.
 set_target_properties(distlock_mutex PROPERTIES EXPORT_NAME mutex OUTPUT_NAME distlock POSITION_INDEPENDENT_CODE ON
                                                 CXX_VISIBILITY_PRESET hidden VISIBILITY_INLINES_HIDDEN ON)
 target_compile_features(distlock_mutex INTERFACE cxx_std_11)
+target_compile_options(distlock_mutex PRIVATE ${CMAKE_CXX20_STANDARD_COMPILE_OPTION}) # behind the project's own -std=
 target_include_directories(distlock_mutex PUBLIC $<BUILD_INTERFACE:${distlock_include}> $<INSTALL_INTERFACE:include>)
 target_link_libraries(distlock_mutex PRIVATE distlock::distlock ${libhiredis} $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>)
 target_compile_definitions(distlock_mutex PRIVATE $<$<TARGET_EXISTS:OpenSSL::SSL>:DISTLOCK_WITH_OPENSSL>)

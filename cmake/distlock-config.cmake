@@ -4,6 +4,8 @@
 #                                                    distlock::openssl can be linked where hiredis and OpenSSL are found
 # find_package(distlock COMPONENTS hiredis openssl)  fails unless hiredis and OpenSSL are found
 
+cmake_policy(VERSION 3.22) # only for this file: the project may have older policies
+
 include(CMakeFindDependencyMacro)
 find_dependency(Threads)
 

@@ -128,6 +128,11 @@ if(WAY STREQUAL "library")
     cmake_path(GET package PARENT_PATH folder)
     build_with_pkg_config(distlock-mutex ${folder} -std=c++11 ${CMAKE_CURRENT_LIST_DIR}/mutex.cpp)
     run(${SCRATCH}/consumer)
+
+    run(${cmake} -S ${ROOT} -B ${SCRATCH}/absolute -D CMAKE_INSTALL_PREFIX=/opt/x -D CMAKE_INSTALL_LIBDIR=/opt/x/lib64
+        -D DISTLOCK_BUILD_TESTS=OFF -D DISTLOCK_BUILD_BENCH=OFF -D DISTLOCK_BUILD_EXAMPLES=OFF)
+    file(STRINGS ${SCRATCH}/absolute/distlock-mutex.pc prefix REGEX "^prefix=")
+    expect("}/[.][.]/[.][.]/?$" "${prefix}")
     return()
 endif()
 
@@ -146,6 +151,15 @@ if(WAY STREQUAL "wrong_version")
         endif()
     endforeach()
     return()
+endif()
+
+# An old project with its own Findhiredis.cmake, which builds shared libraries and exports one of them.
+if(WAY MATCHES "^(installed|subdirectory)$")
+    set(gets_it "add_subdirectory(${ROOT} distlock)")
+    if(WAY STREQUAL "installed")
+        set(gets_it "find_package(distlock REQUIRED)")
+    endif()
+    run(${cmake} -S ${CMAKE_CURRENT_LIST_DIR}/old -B ${SCRATCH}/old ${installed} -D GETS_IT=${gets_it} -Wno-deprecated)
 endif()
 
 if(WAY STREQUAL "installed")
