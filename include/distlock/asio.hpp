@@ -57,6 +57,12 @@ using asio_token = net::use_awaitable_t<>;
 struct asio_token; // not defined: Asio does not know this compiler's coroutines
 #endif
 
+/// For default arguments. GCC 12 destroys a temporary in braces at the wrong address if its statement also has a co_await.
+template <class Options>
+Options defaults() {
+    return {};
+}
+
 } // namespace detail
 
 /// The server for all locks of one event loop. Make one for the program. Everything runs on its executor, whose context one or
@@ -76,17 +82,19 @@ public:
 
     /// Runs on an io_context or an executor, and leads to the server at this URL: see hiredis_connection. No I/O.
     template <class Where>
-    basic_asio_pool(Where&& where, std::string_view url, hiredis_options options = {}) requires
+    basic_asio_pool(Where&& where, std::string_view url,
+                    hiredis_options options = detail::defaults<hiredis_options>()) requires
         std::constructible_from<Conn, std::string_view, hiredis_options>
         : server_{make(where, url, std::move(options))} {}
     /// The same for the master that sentinels name: see sentinel_connection.
     template <class Where>
     basic_asio_pool(Where&& where, const std::vector<std::string>& sentinels, std::string master,
-                    sentinel_options options = {})
+                    sentinel_options options = detail::defaults<sentinel_options>())
         : server_{make(where, sentinels, std::move(master), std::move(options))} {}
     /// The same for a cluster that has these nodes, among others: see cluster_connection.
     template <class Where>
-    basic_asio_pool(Where&& where, const std::vector<std::string>& nodes, hiredis_options options = {}) requires
+    basic_asio_pool(Where&& where, const std::vector<std::string>& nodes,
+                    hiredis_options options = detail::defaults<hiredis_options>()) requires
         std::constructible_from<Conn, std::vector<std::string>, hiredis_options>
         : server_{make(where, nodes, std::move(options))} {}
 
@@ -149,15 +157,16 @@ public:
 
     /// As the constructors of `Lock`. Does not acquire the lock and does no I/O. Throws errc::invalid_argument for a bad key or option.
     /// @{
-    basic_asio_lock(basic_asio_pool<connection>& over, std::string key, lock_options options = {}) requires
+    basic_asio_lock(basic_asio_pool<connection>& over, std::string key,
+                    lock_options options = detail::defaults<lock_options>()) requires
         std::constructible_from<Lock, connection&, std::string, lock_options>
         : its_{make(over, false, std::move(options), std::move(key))} {}
     basic_asio_lock(basic_asio_pool<connection>& over, std::string key, std::int64_t permits,
-                    lock_options options = {}) requires
+                    lock_options options = detail::defaults<lock_options>()) requires
         std::constructible_from<Lock, connection&, std::string, std::int64_t, lock_options>
         : its_{make(over, true, std::move(options), std::move(key), permits)} {}
     basic_asio_lock(basic_asio_pool<connection>& over, std::vector<std::string> keys,
-                    lock_options options = {}) requires
+                    lock_options options = detail::defaults<lock_options>()) requires
         std::constructible_from<Lock, connection&, std::vector<std::string>, lock_options>
         : its_{make(over, false, std::move(options), std::move(keys))} {}
     /// @}

@@ -141,6 +141,19 @@ TEST_F(asio_test, LocksWithCoroutines) {
     expect_no_keys();
 }
 
+// GCC 12 would free the wrong address if the default options were in braces.
+TEST_F(asio_test, CanBeConstructedFromAnAwaitedKey) {
+    const auto read_key = []() -> asio::awaitable<std::string> {
+        co_await pause();
+        co_return "k";
+    };
+    run([&]() -> task {
+        asio_lock lock{redis, co_await read_key()};
+        EXPECT_TRUE(co_await lock.async_try_lock());
+        EXPECT_TRUE(has("k"));
+    });
+}
+
 TEST_F(asio_test, AllOperationsThatAreReadyRunInOneRoundOfTheLoop) {
     std::deque<asio_lock> locks;
     int open = 400;
@@ -640,6 +653,23 @@ TEST_F(asio_test, APoolsWatchdogIsOnlyForItsOwnLocks) {
     } catch (const std::system_error& error) {
         EXPECT_NE(std::string{error.what()}.find("\"orders\": the watchdog"), std::string::npos) << error.what();
     }
+}
+
+TEST_F(asio_test, WorkIsCancelledOnTimeIfItBeginsByShorteningTheLease) {
+    asio_lock lock{redis, "k"};
+    bool is_extending = false;
+    const auto work = [&]() -> task {
+        server().suspend();
+        is_extending = true;
+        lock.async_extend(100ms, [&](auto /*error*/, bool /*extended*/) { is_extending = false; });
+        co_await pause(1min);
+    };
+    run([&]() -> task {
+        const bool is_done = co_await while_held(lock, work());
+        EXPECT_FALSE(is_done);
+        EXPECT_TRUE(is_extending) << "the work went on until the extension had failed";
+        server().resume();
+    });
 }
 
 TEST_F(asio_test, WorkThatStoodStillUntilItsLeaseWasOverIsNoSuccess) {

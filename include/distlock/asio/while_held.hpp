@@ -38,7 +38,8 @@ struct when_done_or_lost {
 ///     co_await distlock::while_held(lock, write_report());
 ///
 /// Returns true when `work` is done. If the lease is lost, cancels `work`, waits for its end and returns false; lock.lost() says why. Give the lock a
-/// watchdog, which renews the lease. Throws what async_lock() and `work` throw. The lock has to live until this ends.
+/// watchdog, which renews the lease. Throws what async_lock() throws, and what `work` throws unless the lease is lost.
+/// The lock has to live until this ends.
 ///
 /// If several threads run the io_context, call this on a strand: Asio cannot cancel work that is running in another thread.
 /// The lease is no longer watched after the caller was cancelled, even if `work` ignores that, or after `work` has released the lock.
@@ -55,10 +56,11 @@ detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<v
     bool is_lost = false;
     std::exception_ptr error;
     try {
-        const auto [order, thrown, ec, why] =
+        // The wait for the loss begins first. Otherwise it would be queued behind what the work does with the lock.
+        const auto [order, ec, why, thrown] =
             co_await net::experimental::make_parallel_group(
-                [&](auto then) { return net::co_spawn(here, std::move(work), std::move(then)); },
-                [&](auto then) { return lock.async_lost(net::bind_executor(here, std::move(then))); })
+                [&](auto then) { return lock.async_lost(net::bind_executor(here, std::move(then))); },
+                [&](auto then) { return net::co_spawn(here, std::move(work), std::move(then)); })
                 .async_wait(detail::when_done_or_lost{}, net::use_awaitable);
         // After a pause of the process, the work may end before anybody has noticed the loss.
         is_lost = (!ec && why != loss_reason::none) || lock.lost() != loss_reason::none;
