@@ -67,8 +67,14 @@ asio::awaitable<void> serve(distlock::asio_pool& redis, tcp::socket client) {
 asio::awaitable<void> listen(distlock::asio_pool& redis, std::uint16_t port) {
     tcp::acceptor door{redis.get_executor(), {asio::ip::address_v4::loopback(), port}};
     for (;;) {
-        auto client = co_await door.async_accept(asio::use_awaitable);
-        asio::co_spawn(redis.get_executor(), serve(redis, std::move(client)), asio::detached);
+        asio::error_code error;
+        auto client = co_await door.async_accept(asio::redirect_error(asio::use_awaitable, error));
+        if (error) { // probably no descriptor is free: wait until some clients have left
+            asio::steady_timer pause{redis.get_executor(), 100ms};
+            co_await pause.async_wait(asio::use_awaitable);
+        } else {
+            asio::co_spawn(redis.get_executor(), serve(redis, std::move(client)), asio::detached);
+        }
     }
 }
 

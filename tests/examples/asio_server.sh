@@ -25,3 +25,20 @@ expect 'the visits' "$(<visits-42)" 20
 expect 'the numbers' "$(tail -qn 1 answer-* | sort -n | paste -sd' ')" "$(seq -s' ' 20)"
 unlocked() { [[ $(cli exists customer:42) == 0 ]]; }
 eventually unlocked
+
+# It outlives more clients than it has descriptors for.
+small=$((port + 3))
+(ulimit -n 32 && exec "$1" "$small" "unix://$folder/socket") &
+crowded=$!
+eventually answers "$small"
+clients=()
+for _ in {1..40}; do
+    exec {client}<>"/dev/tcp/127.0.0.1/$small"
+    clients+=("$client")
+done
+is_full() { [[ -e /proc/$crowded/fd/31 ]]; }
+eventually is_full
+for client in "${clients[@]}"; do
+    exec {client}>&-
+done
+eventually answers "$small"
