@@ -69,7 +69,7 @@ std::vector<bad_answer> bad_answers() {
         {"HugeArray", stub_answer::huge_array(), errc::protocol},
         {"BigArray", "*1000000\r\n"s + ":1\r\n", errc::protocol},
         {"DeepNesting", stub_answer::nested(1000), errc::protocol},
-        {"NestingOverTheLimit", stub_answer::nested(5), errc::protocol},
+        {"NestingOverTheLimit", stub_answer::nested(8), errc::protocol},
         {"EndlessLine", stub_answer::endless_line(), errc::protocol},
         {"Doubled", "+OK\r\n+OK\r\n", errc::protocol},
         {"OneOctetTooMany", "+OK\r\n+", errc::protocol},

@@ -93,9 +93,9 @@ std::string nested(int levels) {
     return out + ":1\r\n";
 }
 
-TEST(HiredisReader, goes_four_levels_deep_and_no_deeper) {
-    EXPECT_TRUE(read(nested(4)));
-    EXPECT_TRUE(is_refused(nested(5)));
+TEST(HiredisReader, goes_seven_levels_deep_and_no_deeper) {
+    EXPECT_TRUE(read(nested(7)));
+    EXPECT_TRUE(is_refused(nested(8)));
     EXPECT_TRUE(is_refused(nested(1000)));
 }
 

@@ -24,7 +24,8 @@ inline constexpr std::size_t largest_reply = std::size_t{64} * 1024;
 /// source works with hiredis 0.14 to 1.x.
 class hiredis_reader {
 public:
-    static constexpr int most_levels = 4;
+    static constexpr int most_levels =
+        7; // a script may return what XREAD does, with five; hiredis 0.14 allows no more (read.c)
 
     /// `largest`: the maximum size of a reply, in octets.
     explicit hiredis_reader(std::size_t largest)
