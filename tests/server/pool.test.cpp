@@ -298,6 +298,14 @@ TEST_F(Pool, who_is_told_of_a_release_may_lock_again) {
     EXPECT_EQ(lock.release(), release_outcome::released);
 }
 
+TEST_F(Pool, takes_its_size_from_the_connections_options_too) {
+    pool redis{server().url_unix(), {.connections = 1}};
+    pool<>::borrower lock{redis};
+    std::error_code ec;
+    lock.block(std::array<std::string_view, 3>{"BLPOP", "list", "1"}, lease_clock::now() + 100ms, {}, ec);
+    EXPECT_EQ(lock.last_error(), "all 1 connections are in use");
+}
+
 TEST_F(Pool, needs_a_connection) { EXPECT_THROW((pool{server().url_unix(), {}, {.size = 0}}), std::system_error); }
 
 } // namespace
