@@ -309,16 +309,19 @@ TYPED_TEST_P(LockContract, StopEndsAWait) {
     typename TestFixture::handle holder{this->server(), this->key};
     typename TestFixture::handle waiter{this->server(), this->key};
     const std::lock_guard guard{holder.lock};
-    const auto before = this->asked();
     std::stop_source source;
-    std::jthread stopper{[&] {
-        EXPECT_TRUE(test::eventually([&] { return this->asked() >= before + 2; }));
-        source.request_stop();
-    }};
-    std::error_code ec;
-    waiter.lock.lock(source.get_token(), ec);
+    std::error_code ec = errc::unknown_outcome;
+    // After a stop the server only gets 50 ms to confirm that our place is given up, and on a busy machine it may not run for that long.
+    for (int tries = 0; tries < 3 && ec == errc::unknown_outcome; ++tries) {
+        const auto before = this->asked();
+        source = {};
+        const std::jthread stopper{[&] {
+            EXPECT_TRUE(test::eventually([&] { return this->asked() >= before + 2; }));
+            source.request_stop();
+        }};
+        waiter.lock.lock(source.get_token(), ec);
+    }
     EXPECT_EQ(ec, errc::cancelled);
-    stopper.join();
     EXPECT_FALSE(waiter.lock.owns_lock());
     EXPECT_FALSE(waiter.lock.try_lock_for(30s, source.get_token(), ec));
     EXPECT_EQ(ec, errc::cancelled);

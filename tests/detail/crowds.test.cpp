@@ -3,7 +3,9 @@
 
 #include <gtest/gtest.h>
 
+#include <array>
 #include <chrono>
+#include <cstddef>
 #include <memory>
 #include <optional>
 #include <stop_token>
@@ -71,6 +73,24 @@ TEST(Crowds, after_one_that_has_run_out_of_time_the_first_with_enough_of_it_is_n
     patient.reset();
     EXPECT_TRUE(has_turn(hurried));
     EXPECT_FALSE(has_turn(endless));
+}
+
+TEST(Crowds, after_two_in_a_row_that_were_stopped_the_newest_is_next) {
+    all_waiters waiting;
+    std::stop_source stop;
+    stop.request_stop();
+    std::array<std::optional<all_waiters::place>, 5> all;
+    for (auto& each : all) {
+        each.emplace(waiting, "a", since(0s), no_deadline);
+    }
+    const all_waiters::place other{waiting, "b", since(0s), no_deadline};
+    for (const std::size_t i : {0U, 1U}) {
+        EXPECT_TRUE(all.at(i)->wait({}, stop.get_token()));
+        all.at(i).reset();
+    }
+    EXPECT_TRUE(has_turn(*all[4]));
+    all[4].reset();
+    EXPECT_TRUE(has_turn(*all[2]));
 }
 
 TEST(Crowds, the_next_one_is_woken) {

@@ -9,6 +9,7 @@
 #include <array>
 #include <atomic>
 #include <cstddef>
+#include <iterator>
 #include <mutex>
 #include <stop_token>
 #include <string_view>
@@ -17,7 +18,8 @@
 namespace distlock::detail {
 
 /// The threads of one process that wait for locks at a server. Of those that wait for the same key, only one asks the server. When it
-/// leaves, the thread that has waited longest takes over; or, if it has run out of time, one that has not.
+/// leaves, the thread that has waited longest takes over; or, if it has run out of time, one that has not. If two in a row were stopped,
+/// the newest takes over: in a backlog of waits that are stopped after some time, the oldest is always about to be stopped too.
 template <threading_clock Clock>
 class crowds {
 public:
@@ -63,6 +65,7 @@ public:
 
         /// Waits until it is this thread's turn to ask. Returns false if that does not happen by `until`, or before a stop is requested.
         bool wait(time_point until, const std::stop_token& stop) {
+            stop_ = stop;
             while (!has_turn() && !stop.stop_requested() && Clock::now() < until) {
                 bell_.sleep_until(until, stop);
             }
@@ -82,7 +85,9 @@ public:
         crowds& in_;
         std::string_view key_;
         time_point since_;
+        std::stop_token stop_;
         bool has_turn_ = false;
+        bool follows_a_stop_ = false; // it has got the turn from a thread that was stopped
         sleeper<Clock> bell_{};
     };
 
@@ -95,7 +100,10 @@ private:
         }
         if (const auto now = Clock::now(); now >= leaving.deadline) {
             next = first_with_time(places_, now, is_for_key);
+        } else if (leaving.follows_a_stop_ && leaving.stop_.stop_requested()) {
+            next = std::prev(std::find_if(places_.rbegin(), places_.rend(), is_for_key).base());
         }
+        (*next)->follows_a_stop_ = leaving.stop_.stop_requested();
         (*next)->has_turn_ = true;
         (*next)->bell_.call();
     }
