@@ -126,6 +126,14 @@ TEST_F(ClusterBorrower, does_not_keep_asking_a_node_whose_map_is_out_of_date) {
     EXPECT_TRUE(is_served());
 }
 
+TEST_F(ClusterBorrower, the_first_command_gets_past_a_seed_whose_map_is_out_of_date) {
+    master = 4;
+    servers[0].answer = [old_map = servers[0].answer({"CLUSTER"})](const test::resp::argv&) { return old_map; };
+    servers[4].is_silent = true;
+    master = 5;
+    EXPECT_TRUE(is_served());
+}
+
 TEST_F(ClusterBorrower, commands_whose_replies_are_read_later_deliver_a_kept_release_too) {
     master = 5;
     servers[5].is_down = true;
@@ -160,12 +168,12 @@ TEST_F(ClusterBorrower, the_first_command_after_a_failover_gets_past_several_sil
     EXPECT_TRUE(is_served());
 }
 
-TEST_F(ClusterBorrower, a_silent_node_delays_the_search_for_the_slot_map_by_100_ms) {
+TEST_F(ClusterBorrower, a_silent_node_delays_the_search_for_the_slot_map_by_100_ms_and_each_further_one_by_less) {
     for (std::size_t i = 0; i < 3; ++i) {
         servers.at(i).is_silent = true;
     }
     master = 5;
-    EXPECT_EQ(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 300ms);
+    EXPECT_EQ(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 180ms) << "100, 50 and 25 ms, in steps of 10";
     EXPECT_EQ(servers[4].connects, 0);
 }
 
@@ -223,10 +231,13 @@ TEST_F(ClusterBorrower, nodes_that_name_each_other_are_an_error_that_passes) {
 }
 
 TEST_F(ClusterBorrower, a_release_waits_for_its_master_even_if_another_one_is_down) {
-    servers[0].answer = [](const test::resp::argv&) {
-        return "*2\r\n*3\r\n:0\r\n:9999\r\n*2\r\n$1\r\nn\r\n:1\r\n"
-               "*3\r\n:10000\r\n:16383\r\n*2\r\n$1\r\nn\r\n:2\r\n";
-    };
+    for (auto& each : servers) {
+        each.answer = [](const test::resp::argv& words) {
+            return words[0] != "CLUSTER" ? ":1\r\n"
+                                         : "*2\r\n*3\r\n:0\r\n:9999\r\n*2\r\n$1\r\nn\r\n:1\r\n"
+                                           "*3\r\n:10000\r\n:16383\r\n*2\r\n$1\r\nn\r\n:2\r\n";
+        };
+    }
     servers[2].is_down = true;
     lock.entrust(std::array<std::string_view, 2>{"DEL", "a"}, no_deadline, ec); // slot 15495
     lock.receive(no_deadline, ec);
@@ -361,6 +372,26 @@ TEST_F(ClusterBorrower, commands_for_a_slot_that_is_being_moved_follow_it_togeth
     EXPECT_EQ(took, 80ms) << "a round trip to log in, and one for all";
     EXPECT_EQ(std::ranges::count(servers[1].heard, test::resp::argv{"ASKING"}), 50);
     EXPECT_EQ(servers[1].heard.size(), 100U);
+}
+
+TEST_F(ClusterBorrower, commands_for_several_slots_follow_a_planned_failover_together) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv& words) {
+        return "-MOVED " + std::to_string(slot_of(words[1])) + (words[1] == "k7" ? " n:2\r\n" : " n:1\r\n");
+    };
+    servers[1].delay = 40ms;
+    for (int i = 0; i < 50; ++i) {
+        const auto key = "k" + std::to_string(i);
+        lock.send(std::array<std::string_view, 2>{"DEL", key}, no_deadline, ec);
+    }
+    const auto took = test::time_taken_by([&] {
+        for (int i = 0; i < 50; ++i) {
+            EXPECT_EQ(lock.receive(no_deadline, ec), reply::integer(1));
+        }
+    });
+    EXPECT_EQ(took, 80ms) << "a round trip to log in, and one for all";
+    EXPECT_EQ(servers[1].heard.size(), 49U);
+    EXPECT_EQ(servers[2].heard.size(), 1U);
 }
 
 TEST_F(ClusterBorrower, a_release_waits_again_for_a_master_that_has_come_back_and_refuses_a_kept_one) {

@@ -273,19 +273,25 @@ private:
         return said ? &here().at(said->to) : nullptr;
     }
 
-    /// Sends the oldest posted command to the node that its reply `said` names. Later commands with the same reply go along, or each would take a
-    /// round trip of its own.
+    /// Sends the oldest posted command to the node that its reply `said` names. Later commands that are redirected there go along, or each
+    /// would take a round trip of its own.
     void send_again(const reply& said, const node& to, time_point deadline) {
         auto& next = at(to);
         const auto& first = posted_.front();
-        const auto has_same_reply = [&](const question& other) {
-            return other.asked && other.asked->is_settled() && other.asked->answer == said;
+        const std::string_view code = protocol::has_code(said.text(), "ASK") ? "ASK" : "MOVED";
+        const auto goes_there_too = [&](const question& other) {
+            if (!other.asked || !other.asked->is_settled() || !other.asked->answer.is_error() ||
+                !protocol::has_code(other.asked->answer.text(), code)) {
+                return false;
+            }
+            const auto named = slot_redirection_in(other.asked->answer.text(), other.to->address.host);
+            return named && named->to == to.address;
         };
         bool goes = false; // a command that follows another one goes if that does
         for (auto& each : posted_) {
             if (&each == &first || !each.follows) {
-                goes = &each == &first || (!first.ec && has_same_reply(each));
-                if (goes && protocol::has_code(said.text(), "ASK")) {
+                goes = &each == &first || (!first.ec && goes_there_too(each));
+                if (goes && code == "ASK") {
                     next.ask_before_next();
                 }
             }

@@ -52,8 +52,8 @@ public:
         // Only the newest question is waited for. The others are looked at this often.
         constexpr milliseconds moment{10};
         const auto begun = Clock::now();
-        const auto head_start =
-            std::clamp<lease_clock::duration>((until - begun) / 4, milliseconds{25}, milliseconds{100});
+        constexpr lease_clock::duration shortest = milliseconds{25};
+        auto head_start = std::clamp<lease_clock::duration>((until - begun) / 4, shortest, milliseconds{100});
         // The cluster may have changed since an old question was answered.
         std::erase_if(open_, [&](const inquiry& each) {
             return begun - each.asked_at > each.to.to->to.options().command_timeout;
@@ -64,6 +64,9 @@ public:
         }
         for (bool is_over = false; !is_over && found.ranges.empty();) {
             if (open_.empty() || Clock::now() - open_.back().asked_at >= head_start) {
+                if (!open_.empty()) { // all idle connections may have died, and there may be dozens
+                    head_start = std::max(head_start / 2, shortest);
+                }
                 ask_next(sources, found);
             }
             if (open_.empty()) {

@@ -143,7 +143,7 @@ public:
             return masters_[slot];
         }
         learn(found.ranges);
-        if (masters_[slot] == before) {
+        if (before == nullptr || masters_[slot] == before) {
             // That node may be cut off, and out of date. So a majority takes turns; those that have failed stay at the end.
             std::rotate(sources_.begin(), sources_.begin() + 1,
                         sources_.begin() + (std::ssize(sources_) - departed_) / 2 + 1);
