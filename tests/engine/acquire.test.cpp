@@ -878,7 +878,7 @@ TEST_F(AcquireEntrusting, after_a_stop_a_failed_clean_up_is_left_to_the_connecti
     });
     lock.lock(stop.get_token(), ec);
     EXPECT_EQ(ec, errc::unknown_outcome);
-    EXPECT_EQ(redis.entrusted, (std::vector{token, token}));
+    EXPECT_EQ(redis.entrusted, std::vector{token});
 }
 
 TEST_F(AcquireEntrusting, a_stop_waits_for_the_clean_up_if_the_server_answers) {

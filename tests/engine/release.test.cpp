@@ -277,6 +277,22 @@ TEST_F(Release, the_destructor_of_a_lock_on_a_dead_server_tries_no_more_than_nee
     redis.expect(del(same_as(token))).answers(yes());
 }
 
+// The server may hang, and answer NOSCRIPT when nobody listens any more.
+TEST_F(Release, the_destructor_repeats_a_failed_release_with_the_scripts_text) {
+    scripted_connection other;
+    {
+        blocking_lock scoped{other, "k", {.ttl = 10s}};
+        other.expect(set(capture(token2)));
+        scoped.lock();
+        other.expect(del(same_as(token2))).fails(errc::unknown_outcome);
+        other.expect_any("EVAL").fails(errc::unreachable);
+        scoped.unlock();
+        other.expect_any("EVAL").answers(yes());
+    }
+    other.expect_done();
+    redis.expect(del(same_as(token))).answers(yes());
+}
+
 // ---- deadlines
 
 // As in an acquisition, the server gets a useful time to reply even if the caller does not want to wait.

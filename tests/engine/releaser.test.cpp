@@ -234,7 +234,9 @@ TEST_F(Releaser, hands_its_debts_over_to_a_transport_that_takes_them) {
 
 TEST_F(Releaser, a_repeated_release_brings_its_script_along_if_the_connection_cannot_repeat_it) {
     releaser_over<scripted_connection> its;
-    its.releaser.abandon(later);
+    std::string attempt = "t";
+    its.releaser.make_room();
+    its.releaser.owe(attempt, later);
     its.redis.expect(by_sha1(protocol::exclusive::release_script, "t")).fails(errc::unreachable);
     its.redis.expect(by_text(protocol::exclusive::release_script, "t")).answers(gone());
     EXPECT_FALSE(its.releaser.pay_debts(later, text));
@@ -251,6 +253,15 @@ TEST_F(Releaser, only_the_first_try_to_pay_a_debt_is_entrusted) {
     its.redis.expect(by_sha1(protocol::exclusive::release_script, "t")).answers(gone());
     EXPECT_TRUE(its.releaser.pay_debts(deadline, text));
     EXPECT_EQ(its.redis.entrusted.size(), 1U);
+}
+
+TEST_F(Releaser, a_debt_is_not_entrusted_again_when_the_caller_gives_up) {
+    releaser_over<trusted_pipeline> its;
+    its.releaser.abandon(later);
+    EXPECT_FALSE(its.releaser.pay_debts(deadline, text));
+    its.releaser.entrust_debts(deadline);
+    EXPECT_EQ(its.redis.entrusted.size(), 1U);
+    EXPECT_FALSE(its.releaser.owing());
 }
 
 /// As a cluster, whose execute() finds the next master if the old one is gone.

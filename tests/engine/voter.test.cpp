@@ -284,6 +284,18 @@ TEST_F(Voter, does_not_let_releases_pile_up_for_a_master_that_forbids_the_key) {
     EXPECT_EQ(trusty.sent(), 4U);
 }
 
+TEST_F(Voter, entrusts_no_release_to_a_node_of_a_cluster_that_does_not_serve_the_key) {
+    entrusting_master trusty;
+    detail::voter<entrusting_master, manual_clock> other{trusty, vote, patience};
+    for (auto* const command : {&acquire, &release}) {
+        trusty.answers(reply::error("MOVED 7629 n:1"));
+        other.begin(*command);
+        other.go_on(*command);
+    }
+    EXPECT_EQ(trusty.entrusted, 0);
+    EXPECT_FALSE(other.may_hold());
+}
+
 TEST_F(Voter, entrusts_a_release_if_the_master_has_forbidden_the_key_after_granting_it) {
     entrusting_master trusty;
     detail::voter<entrusting_master, manual_clock> other{trusty, vote, patience};

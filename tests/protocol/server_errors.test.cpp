@@ -34,6 +34,8 @@ constexpr server_words as_said[]{
     {"WRONGPASS invalid username-password pair or user is disabled.", remedy::report},
     {"NOPERM this user has no permissions to run the 'set' command", remedy::report},
     {"NOPERM this user has no permissions to run the 'evalsha' command", remedy::whole_text},
+    {"ERR unknown command 'EVALSHA', with args beginning with: ", remedy::whole_text},
+    {"ERR unknown command `EVALSHA`, with args beginning with: ", remedy::whole_text},
     {"WRONGTYPE Operation against a key holding the wrong kind of value", remedy::report},
     {"CROSSSLOT Keys in request don't hash to the same slot", remedy::report},
     {"DENIED Redis is running in protected mode", remedy::report},

@@ -510,7 +510,7 @@ TEST_F(HiredisConnection, SendingToAServerThatDoesNotReadEnds) {
     const auto start = lease_clock::now();
     run(conn, {"SET", "k", big}, ec);
     EXPECT_EQ(ec, errc::unknown_outcome) << "some of it was written";
-    EXPECT_NE(conn.last_error().find("sending"), std::string_view::npos) << conn.last_error();
+    EXPECT_EQ(conn.last_error(), "no reply in time");
     EXPECT_GE(lease_clock::now() - start, 300ms);
     EXPECT_LT(lease_clock::now() - start, 5s);
     asleep.resume();

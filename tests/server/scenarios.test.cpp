@@ -238,12 +238,12 @@ TEST_F(Scenarios, LateSetRevivesNothingAndEndsNothing) {
     proxy.on(at_command::word("SET"), fault::hold_request());
     {
         hiredis_connection conn{proxy.url_unix(), {.command_timeout = 500ms}};
-        redis_lock lock{conn, "k", {.ttl = 2s}};
+        redis_lock lock{conn, "k", {.ttl = 1min}};
         EXPECT_TRUE(lock.try_lock());
         EXPECT_EQ(lock.release(), release_outcome::released);
         EXPECT_EQ(proxy.deliver_held(), 1U);
         EXPECT_FALSE(lock.owns_lock()) << "an orphan on the server is nobody's";
-        EXPECT_GT(number({"PTTL", "k"}), 0) << "and ends by itself";
+        EXPECT_TRUE(eventually([&] { return number({"EXISTS", "k"}) == 0; })) << "and its release is right behind it";
         redis_lock next{conn, "k"};
         EXPECT_TRUE(next.try_lock_for(20s));
     }

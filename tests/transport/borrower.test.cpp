@@ -61,6 +61,82 @@ protected:
     std::error_code ec;
 };
 
+// There may be no time for another connection, or the server may hang during a TLS handshake.
+TEST_F(Borrower, the_release_of_an_attempt_that_has_timed_out_follows_it_over_the_same_connection) {
+    constexpr std::array<std::string_view, 2> release{"DEL", "k"};
+    lock.execute(ping, in(5s), ec);
+    answer_only_logins();
+    EXPECT_EQ(time_taken_by([&] { lock.execute(take, in(5s), ec); }), 1s);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_FALSE(lock.is_open());
+    there.connecting = stream::progress::pending;
+    lock.entrust(release, {}, ec);
+    EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+    EXPECT_EQ(there.streams, 1);
+
+    there.connecting = stream::progress::connected;
+    there.answer = [](const argv&) { return ":1\r\n"; };
+    EXPECT_EQ(lock.receive(in(5s), ec), reply::integer(1)) << "the answer comes over the next connection";
+}
+
+class BorrowerWithReleases : public Borrower {
+protected:
+    BorrowerWithReleases() { lock.execute(ping, in(1s), ec); }
+
+    void release(std::string_view key, const protocol::script& by = first) {
+        lock.entrust(std::array<std::string_view, 4>{"EVAL", by.text, "1", key}, in(1s), ec);
+    }
+    /// The releases that the server has got since the last call: their keys, in capitals if they came with the script's text.
+    std::string heard() {
+        std::string keys;
+        for (const auto& each : std::exchange(there.heard, {})) {
+            if (each.size() == 4) {
+                EXPECT_TRUE(each[0] == "EVAL" || each == (argv{"EVALSHA", std::string{first.sha1}, "1", each[3]}));
+                keys += each[0] == "EVAL" ? static_cast<char>(each[3][0] - 'a' + 'A') : each[3][0];
+            }
+        }
+        return keys;
+    }
+    void expect_answers(int count) {
+        for (int i = 0; i < count; ++i) {
+            EXPECT_EQ(lock.receive(in(1s), ec), reply::status("OK"));
+        }
+    }
+
+    static constexpr const protocol::script& first = protocol::line_script;
+};
+
+TEST_F(BorrowerWithReleases, only_the_first_of_a_backlog_brings_the_script) {
+    release("a");
+    release("b");
+    release("c");
+    release("d", protocol::exclusive::release_script);
+    EXPECT_EQ(heard(), "AbcD");
+    expect_answers(4);
+    release("e");
+    EXPECT_EQ(heard(), "E") << "the server may have forgotten the script since";
+}
+
+TEST_F(BorrowerWithReleases, each_connection_gets_the_script) {
+    release("a");
+    release("b");
+    lock.drop();
+    heard();
+    lock.execute(ping, in(1s), ec);
+    EXPECT_TRUE(heard().starts_with("Ab"));
+}
+
+TEST_F(BorrowerWithReleases, all_bring_it_once_a_hash_was_refused) {
+    there.answer = [](const argv& words) { return words[0] == "EVALSHA" ? "-NOSCRIPT no\r\n" : "+OK\r\n"; };
+    release("a");
+    release("b");
+    expect_answers(2);
+    EXPECT_EQ(heard(), "AbB");
+    release("c");
+    release("d");
+    EXPECT_EQ(heard(), "CD");
+}
+
 TEST_F(Borrower, replies_come_in_the_order_of_the_commands) {
     there.answer = [n = 0](const argv&) mutable { return ":" + std::to_string(++n) + "\r\n"; };
     for (int i = 0; i < 3; ++i) {

@@ -158,11 +158,15 @@ TEST_F(Conversation, logs_in_again_after_its_login_has_expired) {
     }
 }
 
-TEST_F(Conversation, a_release_waits_for_a_connection_if_the_last_one_was_refused_at_once) {
-    there.connecting = stream::progress::failed;
-    ASSERT_TRUE(wait(ask({"PING"})));
-    there.connecting = stream::progress::pending;
-    EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*ask_to_release(), bell, in(500ms)); }), 500ms);
+TEST_F(Conversation, a_release_waits_for_a_connection_if_the_last_one_was_refused_soon) {
+    for (const auto& [took, waits] : {std::pair{0ms, 500ms}, {499ms, 500ms}, {500ms, 100ms}}) {
+        start_over();
+        there.connecting = stream::progress::failed;
+        there.while_connecting = [distance = took] { waiting_clock::time += distance; };
+        ASSERT_TRUE(wait(ask({"PING"})));
+        there.connecting = stream::progress::pending;
+        EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*ask_to_release(), bell, in(500ms)); }), waits);
+    }
 }
 
 TEST_F(Conversation, the_failure_of_an_old_attempt_to_connect_is_not_the_last_try_for_releases) {
@@ -560,6 +564,21 @@ TEST_F(Conversation, a_release_waits_only_100_ms_within_five_connect_timeouts_of
     }
 }
 
+TEST_F(Conversation, an_attempt_to_connect_that_no_thread_has_waited_for_is_no_time_out) {
+    there.connecting = stream::progress::pending;
+    with->ready({});
+    waiting_clock::time += 2s;
+    EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*ask_to_release(), bell, in(500ms)); }), 500ms);
+}
+
+TEST_F(Conversation, does_not_repeat_a_release_for_a_slot_that_another_node_serves) {
+    open();
+    there.answer = [](const argv&) { return "-MOVED 7629 n:1\r\n"; };
+    const auto release = ask_to_release();
+    ASSERT_TRUE(wait(release));
+    EXPECT_TRUE(release->is_free());
+}
+
 TEST_F(Conversation, a_release_waits_for_a_connection_right_after_the_machine_has_started) {
     const auto before = std::exchange(waiting_clock::time, lease_clock::time_point{1s});
     there.connecting = stream::progress::pending;
@@ -618,6 +637,34 @@ TEST_F(Conversation, a_server_that_accepts_no_data_is_given_up_at_the_command_ti
     EXPECT_TRUE(with->is_open()) << "only the caller's time is over";
     EXPECT_EQ(time_taken_by([&] { ask({"GET", "b"}); }), 900ms);
     EXPECT_FALSE(with->is_open());
+}
+
+TEST_F(Conversation, a_slow_link_is_not_given_up_while_it_takes_data_and_brings_replies) {
+    open();
+    there.most_per_send = 0;
+    talk::handle last;
+    for (int i = 0; i < 20; ++i) {
+        last = ask({"DEL", "a"}, true, 0s);
+    }
+    there.most_per_send = 50; // two and a half of them a second
+    ask({"PING"}, false, 0s);
+    EXPECT_TRUE(with->finish(in(1min)));
+    EXPECT_EQ(last->answer, reply::status("OK"));
+    EXPECT_EQ(there.streams, 1);
+}
+
+TEST_F(Conversation, a_release_that_came_too_early_twice_is_not_sent_a_third_time) {
+    there.answer = [](const argv&) { return ":0\r\n"; };
+    there.is_silent = true;
+    const auto release = ask_to_release();
+    ASSERT_TRUE(with->wait_until_sent(*release, bell, in(5s)));
+    there.is_silent = false;
+    there.while_sending = [this] { with->drop(talk::any_stream); }; // the repetition
+    while (!release->is_free() && there.streams < 5) {
+        with->finish(in(1s));
+    }
+    EXPECT_EQ(there.streams, 2);
+    EXPECT_EQ(there.heard.size(), 3U) << "early, into the broken connection, and early again";
 }
 
 TEST_F(Conversation, a_command_keeps_waiting_while_replies_to_earlier_ones_arrive) {

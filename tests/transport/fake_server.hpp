@@ -95,6 +95,7 @@ struct fake_server {
     std::map<std::string, int> client_commands{};        // how often it has heard each subcommand
 
     // See run_step().
+    std::size_t most_per_send = std::string_view::npos; // then the call times out
     std::function<void()> while_connecting{};
     std::function<void()> while_sending{};
     std::function<void()> while_receiving{};
@@ -172,6 +173,11 @@ public:
                 waiting_clock::time = std::max(waiting_clock::time, until);
             }
             return 0;
+        }
+        if (octets.size() > to_.most_per_send) {
+            octets = octets.substr(0, to_.most_per_send);
+            error = ETIMEDOUT;
+            waiting_clock::time = std::max(waiting_clock::time, until);
         }
         arrives_at_ = waiting_clock::now() + to_.delay;
         sent_ += octets;

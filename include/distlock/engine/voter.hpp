@@ -204,7 +204,7 @@ private:
         if (protocol::remedy_for(error) == protocol::remedy::whole_text) {
             taught_.clear();
         } else {
-            is_forbidden_ = protocol::forbids_scripts(error);
+            is_forbidden_ = protocol::forbids_scripts(error) || protocol::has_code(error, "MOVED");
         }
     }
 
@@ -281,7 +281,7 @@ private:
     time_point owes_since_{}; // since when it owes us the next reply
     std::uint64_t ticket_ = 0;
     bool was_told_ = false;                         // this round's release was sent to it
-    bool is_forbidden_ = false;                     // its latest reply says that we lack a right
+    bool is_forbidden_ = false;                     // its latest reply says that it will not take this key from us
     int rejoins_ = 0;                               // how often it was asked to restore the key in this round
     const protocol::script* code_ = nullptr;        // the script that it is asked to run
     const protocol::script* round_code_ = nullptr;  // the one with which this round began

@@ -8,6 +8,7 @@
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/error.hpp"
+#include "distlock/protocol/release_scripts.hpp"
 #include "distlock/protocol/takes_a_lock.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/client_identity.hpp"
@@ -158,15 +159,25 @@ public:
     reply finish(const handle& asked, time_point deadline, std::error_code& ec) {
         auto& over = common();
         auto answer = finish_over(over, asked, deadline, ec);
+        has_open_attempt_ = asked->takes_a_lock && ec;
         if (asked->is_settled() && asked->stream != 0 && std::exchange(stream_, asked->stream) != asked->stream) {
             address_ = over.address();
         }
         return answer;
     }
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
-        auto asked = write(argv, command_timeout());
-        asked->is_release = true;
-        common().ask(asked, deadline);
+        const auto ask_release = [&] {
+            auto made = write(argv, command_timeout());
+            made->is_release = true;
+            made->script = protocol::script_of_release(argv);
+            common().ask(made, deadline);
+            return made;
+        };
+        // A server that hangs finds this copy behind our attempt, even if we get no other connection to it. The caller waits for the second one.
+        if (std::exchange(has_open_attempt_, false) && common().is_overdue()) {
+            ask_release();
+        }
+        auto asked = ask_release();
         common().wait_until_sent(*asked, bell_, deadline);
         ec.clear();
         post(std::move(asked));
@@ -434,6 +445,7 @@ private:
     const access of_;
     process_mark process_{}; // the process that has used this object last
     bool is_asking_ = false;
+    bool has_open_attempt_ = false; // the last command was an attempt to lock, and had no reply
     const std::stop_token* stop_ = nullptr;
     typename conversation<Clock>::bell bell_ = std::make_shared<sleeper<Clock>>();
     std::vector<handle> posted_; // sent, but their replies have not been received

@@ -3,10 +3,12 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/sleeper.hpp"
+#include "distlock/protocol/command.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/resp.hpp"
 
 #include <atomic>
+#include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <span>
@@ -39,7 +41,8 @@ struct question {
         append_command(octets, argv);
         replies = is_asking ? 2 : 1; // ASKING has its own
         patience = longest_silence;
-        is_release = takes_a_lock = was_refused = false;
+        is_release = takes_a_lock = was_refused = was_repeated = false;
+        script = nullptr;
         sent_at = {};
         ec.clear();
         reason.reset();
@@ -49,6 +52,21 @@ struct question {
     }
 
     // ---- for the conversation, under its monitor
+
+    /// Appends the command to `out`, or nothing if there is no memory. With `by_hash`, as EVALSHA instead of EVAL.
+    void append_to(std::string& out, bool by_hash) {
+        const auto start = out.size();
+        out.reserve(start + octets.size());
+        if (by_hash) {
+            const auto name = octets.find("$4\r\nEVAL\r\n");
+            out.append(octets, 0, name).append("$7\r\nEVALSHA\r\n$40\r\n").append(script->sha1);
+            out.append(octets, octets.find(script->text, name) + script->text.size());
+        } else {
+            out += octets;
+        }
+        sent_size = out.size() - start;
+    }
+    bool was_sent_by_hash() const noexcept { return sent_size != octets.size(); }
 
     bool is_sent() const noexcept { return sent_at != time_point{}; }
     void note_sent(time_point now, std::uint64_t over) noexcept {
@@ -83,6 +101,8 @@ struct question {
     }
 
     std::string octets{};
+    const protocol::script* script = nullptr; ///< of a release that may be sent as EVALSHA too
+    std::size_t sent_size = 0;
     lease_clock::duration patience{};
     std::uint32_t replies = 0;
     std::uint32_t heard = 0;     ///< how many of them have arrived
@@ -91,6 +111,7 @@ struct question {
     bool takes_a_lock = false;   ///< not sent if we have no right to release it
     bool was_refused = false;    ///< connecting has failed since it was queued
     bool was_sent_early = false; ///< before the login was complete
+    bool was_repeated = false;   ///< for that reason
     time_point asked_at{};
     time_point sent_at{};                   ///< over the current stream
     std::shared_ptr<sleeper<Clock>> bell{}; ///< wakes the thread that waits for the reply, or has to lead

@@ -90,9 +90,12 @@ public:
         }
         return std::string_view{out_}.substr(gone_);
     }
-    void note_gone(std::size_t count) noexcept { gone_ += count; }
-    /// Since when the server has not accepted all of next_octets().
-    time_point filled_at() const noexcept { return filled_at_; }
+    void note_gone(std::size_t count) noexcept {
+        gone_ += count;
+        moved_at_ = count > 0 ? Clock::now() : moved_at_;
+    }
+    /// Since when the server has accepted nothing of next_octets().
+    time_point moved_at() const noexcept { return moved_at_; }
 
     // ---- answers
 
@@ -115,14 +118,24 @@ public:
         }
         auto whose = asked_.take(oldest);
         forget_releases(whose->sent_at);
+        brings_text_ = brings_text_ == whose.get() ? nullptr : brings_text_;
+        if (whose->was_sent_by_hash() && whose->coming.is_error() &&
+            protocol::remedy_for(whose->coming.text()) == protocol::remedy::whole_text) {
+            shares_texts_ = false; // EVALSHA is forbidden, or a proxy leads to several servers
+            whose->sent_at = {};
+            unsent_.push_back(std::move(whose));
+            return true;
+        }
         if (whose->is_release) {
             refusal_ = whose->coming.is_error() ? protocol::temporary_code(whose->coming.text()) : std::string_view{};
         }
-        if (whose->was_sent_early && !whose->coming.is_integer(1)) {
+        if (whose->was_sent_early && !whose->coming.is_integer(1) && !std::exchange(whose->was_repeated, true)) {
             // This release may have overtaken an older command on the previous connection. That connection is closed by now, so release again.
+            // Once is enough, and a backlog that outlasts each connection would otherwise never shrink.
             whose->sent_at = {};
             unsent_.push_back(std::move(whose));
         } else if (whose->is_release && whose->coming.is_error() &&
+                   !protocol::has_code(whose->coming.text(), "MOVED") &&
                    protocol::may_release_later(whose->coming.text(), now - whose->asked_at)) {
             whose->settle({}, nullptr, monitor_);
             refused_at_ = std::exchange(whose->sent_at, {});
@@ -147,14 +160,15 @@ public:
 
     /// Called when the connection has broken. Returns true if the server may still carry out some of what was sent.
     bool lose_stream(std::error_code ec, const words& why) noexcept {
-        for (auto rest = out_.size() - gone_; !asked_.empty() && rest >= asked_.last()->octets.size();) {
-            rest -= asked_.last()->octets.size(); // the server has not seen an octet of it
+        for (auto rest = out_.size() - gone_; !asked_.empty() && rest >= asked_.last()->sent_size;) {
+            rest -= asked_.last()->sent_size; // the server has not seen an octet of it
             asked_.last()->sent_at = {};
             asked_.last()->set_stream(0);
             unsent_.push_front(asked_.take(*asked_.last()));
         }
         out_.clear();
         gone_ = 0;
+        brings_text_ = nullptr;
         const bool has_unanswered = !asked_.empty();
         are_kept_in_doubt_ = !kept_.empty();
         auto releases = std::move(refused_);
@@ -234,11 +248,21 @@ private:
         }
     }
 
+    /// Releases bring their script along, because nobody may be left to read the answer NOSCRIPT. But a backlog of them would fill the network, so
+    /// those behind an unanswered one with the same script go by its hash.
+    void append(question_type& next) {
+        const bool shares = shares_texts_ && brings_text_ != nullptr && brings_text_->script == next.script;
+        next.append_to(out_, shares);
+        if (next.script != nullptr && !shares) {
+            brings_text_ = &next;
+        }
+    }
+
     /// Joins unsent commands, so that they are sent together. Not too many, because even a slow network has to take them within one time-out.
     void fill(std::uint64_t stream, bool only_releases, const std::string& no_scripts) noexcept {
         out_.clear();
         gone_ = 0;
-        filled_at_ = Clock::now();
+        moved_at_ = Clock::now();
         if (only_releases &&
             searched_for_ == stream) { // after an outage thousands of commands wait, and each would search all of them
             return;
@@ -257,12 +281,12 @@ private:
                     settle(std::move(next), {}, nullptr);
                     continue;
                 }
-                out_ += next->octets;
+                append(*next);
             } catch (const std::bad_alloc&) {
                 settle(std::move(next), errc::unreachable, nullptr);
                 continue;
             }
-            next->note_sent(filled_at_, stream);
+            next->note_sent(moved_at_, stream);
             next->was_sent_early = only_releases;
             asked_.push_back(std::move(next));
         }
@@ -274,17 +298,19 @@ private:
 
     calling_mutex<Clock>& monitor_;
     chain<question_type> unsent_;
-    chain<question_type> asked_;     // sent, but not answered
-    chain<question_type> refused_;   // releases to be sent again
-    std::uint64_t searched_for_ = 0; // this stream has got all releases that were unsent
-    std::string_view refusal_;       // of the latest release: a code from the table of errors
+    chain<question_type> asked_;                 // sent, but not answered
+    chain<question_type> refused_;               // releases to be sent again
+    std::uint64_t searched_for_ = 0;             // this stream has got all releases that were unsent
+    std::string_view refusal_;                   // of the latest release: a code from the table of errors
+    const question_type* brings_text_ = nullptr; // the latest release in asked_ that was sent with its script
+    bool shares_texts_ = true;
     bool keeps_releases_;
     chain<question_type> kept_; // carried out, but maybe unknown to the next master
     std::size_t kept_count_ = 0;
     bool are_kept_in_doubt_ = false; // there has been no login since their connection broke
     std::string out_;                // what is being sent; `gone_` octets of it have been
     std::size_t gone_ = 0;
-    time_point filled_at_{};
+    time_point moved_at_{};
     time_point refused_at_{};
 };
 
