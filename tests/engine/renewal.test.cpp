@@ -358,12 +358,29 @@ TEST(Renewal, that_leaves_a_millisecond_of_max_hold_is_not_the_last_one) {
     EXPECT_NE(one.it.due(), never);
 }
 
-TEST(Renewal, cannot_be_hurried_after_the_last_one) {
+// The next master may not know of the extension, or may have given the lock to somebody else.
+TEST(Renewal, that_is_hurried_asks_for_all_that_is_left_of_a_longer_lease) {
+    lease one;
+    one.held.extend(requested, 100s);
+    one.it.begin();
+    one.it.hurry(requested + 10s);
+    EXPECT_EQ(one.send(requested + 10s), "89898");
+    EXPECT_EQ(one.it.answered(yes(), requested + 11s), result::renewed);
+    EXPECT_LT(validity(requested, 100s) - one.held.valid_until(), 1ms);
+    EXPECT_EQ(one.it.due(), requested + 10s + 89898ms - 20s);
+    EXPECT_EQ(one.send(one.it.due()), "30000");
+}
+
+TEST(Renewal, can_be_hurried_after_the_last_one_but_not_beyond_max_hold) {
     lease one{{.ttl = 30s, .max_hold = 35s}};
     one.it.hurry(requested + 8s);
     EXPECT_EQ(one.it.due(), requested + 8s);
     one.send_and_answer(requested + 8s, yes());
+    EXPECT_EQ(one.it.due(), never);
     one.it.hurry(requested + 9s);
+    EXPECT_EQ(one.it.due(), requested + 9s);
+    EXPECT_EQ(one.send(requested + 9s), "26005");
+    one.it.answered(yes(), requested + 9s);
     EXPECT_EQ(one.it.due(), never);
 }
 

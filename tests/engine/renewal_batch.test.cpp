@@ -68,6 +68,21 @@ TEST_F(RenewalBatchToOneServer, tries_only_once_to_connect) {
     EXPECT_EQ(send(), confirmed_and_missed(0, 3));
 }
 
+TEST_F(RenewalBatchToOneServer, sends_the_text_of_a_script_once_unless_evalsha_is_forbidden) {
+    const auto forbidden = reply::error("NOPERM this user has no permissions to run the 'evalsha' command");
+    const auto expect_text = [this](const char* of) {
+        redis.expect({"EVAL", std::string{protocol::exclusive::extend_script.text}, "1", "k", of, "10000"})
+            .answers(yes());
+    };
+    expect_renewal("a").answers(no_script());
+    expect_renewal("b").answers(no_script());
+    expect_renewal("c").answers(forbidden);
+    expect_text("a");
+    expect_renewal("b");
+    expect_text("c");
+    EXPECT_EQ(send(), confirmed_and_missed(3, 0));
+}
+
 TEST_F(RenewalBatchToOneServer, blames_no_lease_for_a_time_out) {
     make_needless(b);
     make_needless(c);

@@ -26,6 +26,13 @@ constexpr lease_clock::time_point validity(lease_clock::time_point sent, std::ch
     return sent + lease_clock::duration{ttl} - drift_allowance(ttl);
 }
 
+/// The reverse: returns the ttl that the owner may rely on for `valid`, rounded down.
+constexpr std::chrono::milliseconds ttl_for(lease_clock::duration valid) noexcept {
+    const auto with_drift = valid + drift_allowance({});
+    return std::chrono::floor<std::chrono::milliseconds>(with_drift +
+                                                         with_drift / (100 - drift_percent) * drift_percent);
+}
+
 /// Computes, without I/O, until when the lease is valid and whether it was lost, from the local clock and the server's replies.
 ///
 /// Only the owner's thread begins and ends a hold, and only while nobody renews it. In between, a watchdog may extend the hold or mark it

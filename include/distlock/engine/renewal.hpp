@@ -62,7 +62,7 @@ public:
         ends_ = deadline_after(hold_.granted_at(), options_.max_hold).value_or(time_point::max());
         next_ = hold_.valid_until() + drift_allowance(options_.ttl) - lease_clock::duration{options_.ttl} * 2 / 3;
         loss_ = loss_reason::none;
-        renewed_ = false;
+        renewed_ = is_hurried_ = false;
         // An extend() that has failed, or has not left the danger zone, earns no new warning: the callback might answer each with another.
         warned_ = warned_at_ >= std::max(hold_.granted_at(), hold_.valid_until() - options_.danger_zone);
         over_ = false;
@@ -70,11 +70,10 @@ public:
 
     /// (A) When the next renewal is to be sent; time_point::max() for never.
     time_point due() const noexcept { return over_ ? time_point::max() : next_; }
-    /// (A) Makes the next renewal due now.
+    /// (A) Makes a renewal due now, because there is another master. It may not know how long the lease lasts, or may have another owner.
     void hurry(time_point now) noexcept {
-        if (next_ != time_point::max()) { // else no renewal is needed any more
-            next_ = std::min(next_, now);
-        }
+        next_ = std::min(next_, now);
+        is_hurried_ = true;
     }
     /// (A) When the lease ends, unless it is renewed.
     time_point valid_until() const noexcept { return hold_.valid_until(); }
@@ -141,7 +140,10 @@ public:
     bool write(protocol::command& out, time_point now) {
         const auto until_end = std::chrono::floor<milliseconds>(ends_ - now);
         ttl_ = std::min(options_.ttl, until_end);
-        if (ttl_ <= milliseconds::zero() || validity(now, ttl_) <= hold_.valid_until()) {
+        if (is_hurried_) { // extend() may have made it longer than that
+            ttl_ = std::max(ttl_, ttl_for(hold_.valid_until() - now));
+        }
+        if (ttl_ <= milliseconds::zero() || (!is_hurried_ && validity(now, ttl_) <= hold_.valid_until())) {
             next_ = time_point::max();
             return false;
         }
@@ -160,10 +162,10 @@ public:
                 return result::missed;
             }
             hold_.extend(sent_, ttl_, stream);
-            next_ = ends_ - (sent_ + ttl_) < milliseconds{1} // max_hold allows no further renewal
-                        ? time_point::max()
-                        : sent_ + lease_clock::duration{std::min(options_.ttl, hold_.longest_promise())} / 3;
+            next_ = ends_ - (sent_ + ttl_) < milliseconds{1} ? time_point::max() // max_hold allows no further renewal
+                                                             : due_after_renewal();
             renewed_ = true;
+            is_hurried_ = false;
             warned_ = false;
             return result::renewed;
         case protocol::verdict::expired:
@@ -193,6 +195,13 @@ public:
     }
 
 private:
+    /// A third of the ttl after the last one was sent, and later by as much as that one was longer than the ttl.
+    time_point due_after_renewal() const noexcept {
+        const auto usual = std::min(options_.ttl, hold_.longest_promise());
+        const auto surplus = std::min(ttl_, hold_.longest_promise()) - usual;
+        return sent_ + std::max(surplus, milliseconds::zero()) + lease_clock::duration{usual} / 3;
+    }
+
     // Retries every ttl/30, and at least once a second. This allows about 20 attempts or more before the lease expires, without
     // overloading the server.
     void try_again(time_point now) noexcept {
@@ -217,6 +226,7 @@ private:
     loss_reason loss_ = loss_reason::none;
     bool renewed_ = false;
     bool warned_ = false;
+    bool is_hurried_ = false;
     bool over_ = false;
 };
 

@@ -23,6 +23,7 @@
 #include <stop_token>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 namespace distlock::detail {
 
@@ -38,7 +39,8 @@ public:
     struct entry {
         scheduled_renewal* of = nullptr;
         bool is_asked = false;
-        bool needs_text = false; ///< the server does not know its script
+        bool is_repeated = false;    ///< the server does not know its script, or forbids EVALSHA
+        bool may_share_text = false; ///< it only has to follow a renewal that brings the script's text
         std::uint64_t ticket = 0;
     };
     /// How many renewals were confirmed, and how many failed.
@@ -104,20 +106,22 @@ private:
     /// Returns `until`, or the present if there is no time to wait any more.
     time_point unless_hurried(time_point until) const { return hurry_.stop_requested() ? Clock::now() : until; }
 
-    /// Over one connection. The second call, with `text`, is for renewals whose script the server did not know.
-    void ask_together(std::span<entry> all, bool text) {
+    /// Over one connection. The second call, with `again`, is for renewals whose script the server did not know.
+    void ask_together(std::span<entry> all, bool again) {
         std::error_code ec;
+        std::vector<const protocol::script*> taught;
         const auto begun = Clock::now();
         // Keep half of the time for the replies, even if a server cannot be connected to.
         const auto sent_by = begun + (deadline_ - begun) / 2;
         for (auto& each : all) {
             protocol::command command;
             asked_at_ = Clock::now();
-            if (each.needs_text == text && each.of->lease.write(command, asked_at_)) {
-                if (text) {
-                    command.send_whole_text();
-                }
+            if (each.is_repeated == again && each.of->lease.write(command, asked_at_)) {
                 each.is_asked = true;
+                if (again && !(each.may_share_text && std::ranges::count(taught, command.code()) > 0)) {
+                    command.send_whole_text();
+                    taught.push_back(command.code());
+                }
                 if (ec != errc::unreachable || !exchange<Conn>::has_one_server) { // else each lease would connect again
                     each.ticket = server_.post(command, unless_hurried(sent_by), ec);
                 }
@@ -134,7 +138,9 @@ private:
                     no_answer(each, ec);
                 } else if (answer.is_error() && protocol::remedy_for(answer.text()) == protocol::remedy::whole_text) {
                     each.is_asked = false;
-                    each.needs_text = true;
+                    each.is_repeated = true;
+                    each.may_share_text =
+                        exchange<Conn>::has_one_server && protocol::has_code(answer.text(), "NOSCRIPT");
                     each.of->lease.failed(errc::unreachable, Clock::now()); // it was not applied
                 } else {
                     answered(each, answer, server_);
