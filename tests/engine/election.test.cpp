@@ -341,6 +341,17 @@ TEST_F(Election, releases_a_grant_that_is_not_confirmed) {
     }
 }
 
+TEST_F(Election, a_grant_that_outlasts_the_ttl_uses_the_place_up) {
+    elected_lock brief{masters, {.ttl = 100ms}, 200ms};
+    masters.plan = {busy, busy, busy,    busy, busy, busy, granted.after(100ms), done.after(1ms),
+                    done, busy, granted, done};
+    brief.lock();
+    ASSERT_EQ(masters.ranks.size(), 9U);
+    EXPECT_GT(masters.ranks[6], 1000);
+    EXPECT_EQ(masters.ranks[7], -1);
+    EXPECT_EQ(masters.ranks[8], 0);
+}
+
 TEST_F(Election, says_that_the_lease_is_too_short_if_it_ends_before_the_confirmation) {
     masters.plan = {numbered, round{.error = errc::unknown_outcome}.after(1min)};
     EXPECT_FALSE(fenced.try_lock_for(10ms, ec));

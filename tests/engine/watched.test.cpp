@@ -405,5 +405,14 @@ TEST_F(Watched, the_watchdog_looks_after_what_an_unanswered_command_may_have_lef
     }
 }
 
+// It does not watch a lost lease any more, but one that has lost one of several keys still has the others.
+TEST_F(Watched, the_watchdog_looks_after_the_release_of_a_lost_lease) {
+    acquire();
+    manual_clock::advance(10s);
+    expect_release();
+    lock.unlock();
+    EXPECT_EQ(watchdog.undos, 1);
+}
+
 } // namespace
 } // namespace distlock::test

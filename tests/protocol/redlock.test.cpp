@@ -94,6 +94,9 @@ TEST(Redlock, knows_an_extension_with_and_without_fencing) {
         command made;
         lock.extend(made, "k", "token", 2s);
         EXPECT_TRUE(redlock::extends(made));
+        command shortening;
+        lock.shorten(shortening, "k", "token", 2s);
+        EXPECT_TRUE(redlock::extends(shortening));
     }
 }
 

@@ -518,6 +518,52 @@ TEST_F(RedlockAtADistance, a_master_that_could_not_be_told_of_a_release_is_told_
     }));
 }
 
+// The new owner counts on the slow master's key. If that were cut short, a rival could get a quorum.
+TEST_F(RedlockAtADistance, a_late_extension_does_not_shorten_a_lease_that_was_handed_over) {
+    masters_of first{urls(), {.patience = 200ms}};
+    redlock giver{first, "r", {.ttl = 1min}};
+    giver.lock();
+    const std::string token{giver.token()};
+    ASSERT_TRUE(eventually([&] { return giver.extend() && servers.holding("r", token) == 3; }));
+    far.on({[](const resp::argv& argv) { return argv.back() == "61000"; }}, fault::hold_request());
+    ASSERT_TRUE(giver.extend(61s));
+
+    masters_of second{servers.urls(), patient_quorum};
+    redlock taker{second, "r", {.ttl = 1h}};
+    ASSERT_TRUE(taker.adopt(giver.detach()));
+    const auto left = [&] { return servers.at(2).pttl("r"); };
+    ASSERT_TRUE(eventually([&] { return taker.extend() && left() > 100'000; }));
+    const auto answered = far.traffic().replies;
+    far.clear();
+    far.deliver_held();
+    ASSERT_TRUE(far.wait_for([&](const proxy_traffic& traffic) { return traffic.replies > answered; }));
+    EXPECT_GT(left(), 100'000);
+
+    servers.at(2).command(
+        {"EVAL", std::string{protocol::redlock::confirm_script.text}, "2", "r", "r", token, "50000", "0"});
+    EXPECT_GT(left(), 100'000) << "the second round of a grant may be late too";
+}
+
+TEST_F(RedlockAtADistance, a_shortening_that_one_master_has_not_answered_may_still_happen) {
+    for (const bool is_refused : {false, true}) {
+        const auto key = "r" + std::to_string(int{is_refused});
+        masters_of masters{urls(), {.patience = 500ms}};
+        redlock lock{masters, key, {.ttl = 1h}};
+        lock.lock();
+        const std::string token{lock.token()};
+        ASSERT_TRUE(eventually([&] { return lock.extend() && servers.holding(key, token) == 3; }));
+        far.on({[](const resp::argv& argv) { return argv.back() == "50000"; }}, fault::hold_request());
+        servers.at(0).command({"CONFIG", "SET", "min-replicas-to-write", is_refused ? "1" : "0"});
+        servers.at(1).command({"CONFIG", "SET", "min-replicas-to-write", is_refused ? "1" : "0"});
+        std::error_code ec;
+        EXPECT_EQ(lock.extend(50s, ec), !is_refused);
+        EXPECT_LT(lock.remaining(), 50s);
+        EXPECT_EQ(lock.detach(ec), "") << "it could cut the next owner's lease short";
+        far.clear();
+        far.deliver_held();
+    }
+}
+
 TEST_F(RedlockAtADistance, who_is_asked_to_join_and_hears_of_it_after_the_release_forgets_it_soon) {
     const auto asks_to_join = [](const resp::argv& argv) {
         return argv.size() > 1 &&

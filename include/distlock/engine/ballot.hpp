@@ -133,6 +133,10 @@ public:
 
     /// True if the last command tried to acquire the lock and failed, but some master may hold it for us.
     bool left_parts() const noexcept { return left_parts_; }
+    /// True if some master has not answered the last command, and may still carry it out.
+    bool is_outstanding() const noexcept {
+        return votes_.count(vote::state::asked) + votes_.count(vote::state::no_answer) > 0;
+    }
     /// True if some master does hold it for us, and as far as we know no other owner has a quorum.
     bool is_split() const noexcept { return is_split_; }
     /// If we cannot win because some masters do not answer, and another one has had the same key for twice the patience, returns the hash of that
@@ -246,9 +250,8 @@ private:
         if (yes + votes_.count(vote::state::no) >= votes_.needed()) {
             latest_round_ = took;
         }
-        const auto in_vain = votes_.count(vote::state::asked) + votes_.count(vote::state::no_answer);
         const bool fails_to_take_it = yes < votes_.needed() && protocol::redlock::grants(*command_);
-        left_parts_ = fails_to_take_it && yes + in_vain > 0;
+        left_parts_ = fails_to_take_it && (yes > 0 || is_outstanding());
         is_split_ = fails_to_take_it && yes > 0 && !votes_.is_held();
         if (protocol::redlock::grants(*command_)) {
             note_obstacle();

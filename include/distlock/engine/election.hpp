@@ -73,8 +73,14 @@ private:
     }
 
     outcome vote(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) {
+        const auto lease_ends = validity(Clock::now(), this->options_.ttl);
         const auto met = base::attempt(pace, stop, ec);
         is_cut_off_ = ec && ec != errc::lease_too_short;
+        // Our ttl may be too short for the distance. Then we can never win, and must not stay first.
+        if (const auto now = Clock::now(); ec == errc::lease_too_short && now >= lease_ends) {
+            is_cut_off_ = true;
+            wants_it_since_ = now;
+        }
         return met;
     }
 

@@ -4,6 +4,8 @@
 #include "distlock/lock_options.hpp"
 #include "distlock/protocol/command.hpp"
 #include "distlock/protocol/exclusive.hpp"
+#include "distlock/protocol/lua.hpp"
+#include "distlock/protocol/not_ours.hpp"
 #include "distlock/protocol/side_key.hpp"
 #include "distlock/protocol/verdict.hpp"
 #include "distlock/reply.hpp"
@@ -155,14 +157,14 @@ return held == ARGV[1] and 1 or -1)",
     }
 
     // KEYS[1] the lock, KEYS[2] its fencing counter or the lock again, ARGV[1] our token, ARGV[2] the ttl in ms, ARGV[3] the fencing number or 0.
-    // Returns 1: the lock is ours for the ttl, and the counter is not below the number; otherwise the same as release_script. The counter is
+    // Returns 1: the lock is ours for at least the ttl, and the counter is not below the number; otherwise the same as release_script. The counter is
     // written only while the lock is ours, so that a delayed command cannot change it for the next owner. It lives as long as the exclusive
     // lock's counter.
     static constexpr script confirm_script{R"(local held = redis.pcall('get', KEYS[1])
 if held == false then return 0 end
 if type(held) == 'table' then return held end
 if held ~= ARGV[1] then return -1 end
-redis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2])
+redis.call('set', KEYS[1], ARGV[1], 'PX', math.max(redis.call('pttl', KEYS[1]), ARGV[2]))
 local number = tonumber(ARGV[3])
 if number > 0 and (tonumber(redis.call('get', KEYS[2]) or 0) or 0) < number then
   local time = redis.call('time')
@@ -170,7 +172,7 @@ if number > 0 and (tonumber(redis.call('get', KEYS[2]) or 0) or 0) < number then
   redis.call('set', KEYS[2], ARGV[3], 'PX', ARGV[2] + 3600000 + ahead)
 end
 return 1)",
-                                           "45dca5f088da082299c7c612c93a594a0f699ae6"};
+                                           "156388a4a46e895112e1a288e2ed2e9eeae36b23"};
 
     void confirm(command& out, std::string_view key, std::string_view token, milliseconds ttl,
                  std::uint64_t number) const {
@@ -178,6 +180,26 @@ return 1)",
             .add(token)
             .add(ttl.count())
             .add(static_cast<std::int64_t>(number));
+    }
+
+    // The same as the exclusive lock's, but it never shortens the lease. An extension counts as finished once a quorum has confirmed it, so it may
+    // reach another master after a later and longer one. Only shorten() can cut a key short.
+    static constexpr lua extend_text{not_ours_source, R"(
+local held = redis.pcall('get', KEYS[1])
+if held ~= ARGV[1] then return not_ours(KEYS[1], held) end
+local keep = ARGV[2] + 3600000
+if KEYS[2] and redis.call('pttl', KEYS[2]) < keep then redis.call('pexpire', KEYS[2], keep) end
+return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), ARGV[2]))
+)"};
+    static constexpr script extend_script{extend_text.text(), "0607c91d0326d8024ec0b79d117f96914c5a94f7"};
+
+    void extend(command& out, std::string_view key, std::string_view token, milliseconds ttl) const override {
+        exclusive::extend(out, key, token, ttl);
+        out.replace_script(extend_script);
+    }
+    /// For an extension that is meant to shorten the lease. It is only finished once every master has answered it.
+    void shorten(command& out, std::string_view key, std::string_view token, milliseconds ttl) const {
+        exclusive::extend(out, key, token, ttl);
     }
 
     /// Whether the command acquires the lock. If it fails, some masters may still hold the lock for us.
@@ -199,7 +221,9 @@ return 1)",
         R"(return redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', math.min(ARGV[2], ARGV[3])) and 2 or 0)",
         "f20c7706ded55650f034d98cff1e8967e60849f6"};
 
-    static bool extends(const command& asked) noexcept { return asked.is(extend_script); }
+    static bool extends(const command& asked) noexcept {
+        return asked.is(extend_script) || asked.is(exclusive::extend_script);
+    }
     /// Gives a confirmed extension the argument that rejoin_script needs as well.
     static void allow_rejoining(command& confirmed, milliseconds longest) { confirmed.add(longest.count()); }
 

@@ -74,8 +74,8 @@ const registered_mistakes all{
       "if is_kept or not redis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2])"}},
     {"confirmed_for_anybody",
      "redlock",
-     {"if held ~= ARGV[1] then return -1 end\nredis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2])",
-      "redis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2])"}},
+     {"if held ~= ARGV[1] then return -1 end\nredis.call('set', KEYS[1], ARGV[1], 'PX', math",
+      "redis.call('set', KEYS[1], ARGV[1], 'PX', math"}},
 };
 
 } // namespace
