@@ -48,7 +48,8 @@ struct pass_options {
 ///     distlock::process_lock shared{lock};      // std::lock_guard guard{shared}; in any thread
 ///
 /// In an outage, when lock() gives up in one thread, it also fails in the threads that have been waiting for this lock meanwhile. Behind a
-/// timed wait, its give_up_after only begins when that wait has ended.
+/// timed wait, its give_up_after only begins when that wait has ended. A thread whose time runs out while another one asks in vain gets
+/// errc::unreachable, even if the server refuses that one: only that thread knows the reason.
 ///
 /// The threads have one place in the server's line together. A thread that gives up leaves it to the next one that has a second left, or
 /// else to the one with most time. An observer is told how long they have waited together.
@@ -101,7 +102,8 @@ public:
     }
 
     /// Waits for the other threads first, and then acquires the lock as Lock does, in the time that is left.
-    /// try_lock() does not wait: it returns false if another thread has the lock. Fails with
+    /// try_lock() does not wait: it returns false if another thread has the lock, or asks for it and has not been without an answer
+    /// for a second yet. Fails with
     /// std::errc::resource_deadlock_would_occur if the calling thread already owns the lock.
     /// @{
     using base::lock;
