@@ -6,7 +6,8 @@
 # 3. pkg-config,
 # 4. a plain search for the header and the library.
 # The target's include directories are SYSTEM, as those of every imported target: hiredis' headers do not compile
-# cleanly under strict warnings. They are included as <hiredis/hiredis.h>.
+# cleanly under strict warnings.
+# This file runs in the scope of the user's project, so the names of its variables begin with hiredis_.
 
 # Use the lower-case name: Debian's HiredisConfig.cmake fails if no version is requested, and defines no target.
 if(NOT TARGET hiredis)
@@ -15,36 +16,35 @@ endif()
 
 if(TARGET hiredis)
     set(hiredis_LIBRARY hiredis)
-    # The source folder can have any name, but we include <hiredis/hiredis.h>, so link to it under that name.
-    get_target_property(sources hiredis SOURCE_DIR)
-    set(hiredis_INCLUDE_DIR ${CMAKE_CURRENT_BINARY_DIR}/hiredis_by_its_name)
-    file(MAKE_DIRECTORY ${hiredis_INCLUDE_DIR})
-    file(CREATE_LINK ${sources} ${hiredis_INCLUDE_DIR}/hiredis SYMBOLIC)
+    get_target_property(hiredis_INCLUDE_DIR hiredis SOURCE_DIR)
+    if(NOT EXISTS ${hiredis_INCLUDE_DIR}/hiredis.h)
+        set(hiredis_INCLUDE_DIR $<TARGET_PROPERTY:hiredis,INTERFACE_INCLUDE_DIRECTORIES>)
+    endif()
 elseif(TARGET hiredis::hiredis)
     set(hiredis_LIBRARY hiredis::hiredis)
-    get_target_property(hint hiredis::hiredis INTERFACE_INCLUDE_DIRECTORIES)
+    get_target_property(hiredis_hint hiredis::hiredis INTERFACE_INCLUDE_DIRECTORIES)
 else()
     find_package(PkgConfig QUIET)
     if(PKG_CONFIG_FOUND)
         pkg_check_modules(PC_HIREDIS QUIET hiredis)
     endif()
-    set(hint ${PC_HIREDIS_INCLUDE_DIRS} ${PC_HIREDIS_INCLUDEDIR})
+    set(hiredis_hint ${PC_HIREDIS_INCLUDE_DIRS} ${PC_HIREDIS_INCLUDEDIR})
     find_library(hiredis_LIBRARY hiredis HINTS ${PC_HIREDIS_LIBRARY_DIRS} ${PC_HIREDIS_LIBDIR})
 endif()
 
 if(NOT hiredis_INCLUDE_DIR)
     # Some packages name the directory of hiredis.h itself, others the one above it.
-    set(parents ${hint})
-    list(TRANSFORM parents APPEND "/..")
-    find_path(hiredis_INCLUDE_DIR hiredis/hiredis.h HINTS ${hint} ${parents})
+    set(hiredis_parents ${hiredis_hint})
+    list(TRANSFORM hiredis_parents APPEND "/..")
+    find_path(hiredis_INCLUDE_DIR hiredis/hiredis.h HINTS ${hiredis_hint} ${hiredis_parents})
 endif()
 mark_as_advanced(hiredis_LIBRARY hiredis_INCLUDE_DIR)
 
 if(hiredis_INCLUDE_DIR AND EXISTS "${hiredis_INCLUDE_DIR}/hiredis/hiredis.h")
-    file(STRINGS "${hiredis_INCLUDE_DIR}/hiredis/hiredis.h" version
+    file(STRINGS "${hiredis_INCLUDE_DIR}/hiredis/hiredis.h" hiredis_VERSION
          REGEX "^#define HIREDIS_(MAJOR|MINOR|PATCH) [0-9]+$")
-    list(TRANSFORM version REPLACE "^.* " "")
-    list(JOIN version "." hiredis_VERSION)
+    list(TRANSFORM hiredis_VERSION REPLACE "^.* " "")
+    list(JOIN hiredis_VERSION "." hiredis_VERSION)
 endif()
 
 include(FindPackageHandleStandardArgs)

@@ -3,13 +3,13 @@
 # The compiled targets. Each is built from one source file below ${distlock_include}, and only if something links it,
 # either in this build or in a project that uses the installed package. They link hiredis and OpenSSL only if those were
 # found, so that other users of the package don't need them.
-set(libhiredis $<TARGET_NAME_IF_EXISTS:distlock::libhiredis>)
+set(distlock_libhiredis $<TARGET_NAME_IF_EXISTS:distlock::libhiredis>)
 
 # distlock::compiled is <distlock/compiled.hpp>, which shortens the compile time of C++20 programs.
 add_library(distlock_compiled STATIC EXCLUDE_FROM_ALL ${distlock_include}/distlock/compiled.cpp)
 add_library(distlock::compiled ALIAS distlock_compiled)
 set_target_properties(distlock_compiled PROPERTIES POSITION_INDEPENDENT_CODE ON)
-target_link_libraries(distlock_compiled PUBLIC distlock::distlock ${libhiredis})
+target_link_libraries(distlock_compiled PUBLIC distlock::distlock ${distlock_libhiredis})
 
 if(TARGET distlock::mutex) # installed as a library
     return()
@@ -25,7 +25,8 @@ add_library(distlock::mutex ALIAS distlock_mutex)
 set_target_properties(distlock_mutex PROPERTIES EXPORT_NAME mutex OUTPUT_NAME distlock POSITION_INDEPENDENT_CODE ON
                                                 CXX_VISIBILITY_PRESET hidden VISIBILITY_INLINES_HIDDEN ON)
 target_compile_features(distlock_mutex INTERFACE cxx_std_11)
-target_compile_options(distlock_mutex PRIVATE ${CMAKE_CXX20_STANDARD_COMPILE_OPTION}) # behind the project's own -std=
+# The options of a source file come last, behind any -std= of the project.
+set_property(SOURCE ${distlock_include}/distlock/mutex.cpp APPEND PROPERTY COMPILE_OPTIONS ${CMAKE_CXX20_STANDARD_COMPILE_OPTION})
 target_include_directories(distlock_mutex PUBLIC $<BUILD_INTERFACE:${distlock_include}> $<INSTALL_INTERFACE:include>)
-target_link_libraries(distlock_mutex PRIVATE distlock::distlock ${libhiredis} $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>)
+target_link_libraries(distlock_mutex PRIVATE distlock::distlock ${distlock_libhiredis} $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>)
 target_compile_definitions(distlock_mutex PRIVATE $<$<TARGET_EXISTS:OpenSSL::SSL>:DISTLOCK_WITH_OPENSSL>)

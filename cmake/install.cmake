@@ -29,7 +29,9 @@ set_target_properties(distlock_mutex PROPERTIES VERSION ${PROJECT_VERSION} SOVER
 install(TARGETS distlock_mutex EXPORT distlock-mutex-targets DESTINATION ${CMAKE_INSTALL_LIBDIR} ${when_asked})
 install(EXPORT distlock-mutex-targets NAMESPACE distlock:: DESTINATION ${package_dir} ${when_asked})
 
-file(RELATIVE_PATH to_prefix ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig ${CMAKE_INSTALL_PREFIX})
+cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_PREFIX BASE_DIRECTORY / OUTPUT_VARIABLE prefix) # it may be empty or relative
+cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_LIBDIR BASE_DIRECTORY ${prefix} OUTPUT_VARIABLE libraries)
+file(RELATIVE_PATH to_prefix ${libraries}/pkgconfig ${prefix})
 set(requires "Requires: hiredis")
 if(OPENSSL_FOUND)
     string(APPEND requires ", openssl")

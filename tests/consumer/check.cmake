@@ -129,10 +129,13 @@ if(WAY STREQUAL "library")
     build_with_pkg_config(distlock-mutex ${folder} -std=c++11 ${CMAKE_CURRENT_LIST_DIR}/mutex.cpp)
     run(${SCRATCH}/consumer)
 
-    run(${cmake} -S ${ROOT} -B ${SCRATCH}/absolute -D CMAKE_INSTALL_PREFIX=/opt/x -D CMAKE_INSTALL_LIBDIR=/opt/x/lib64
-        -D DISTLOCK_BUILD_TESTS=OFF -D DISTLOCK_BUILD_BENCH=OFF -D DISTLOCK_BUILD_EXAMPLES=OFF)
-    file(STRINGS ${SCRATCH}/absolute/distlock-mutex.pc prefix REGEX "^prefix=")
-    expect("}/[.][.]/[.][.]/?$" "${prefix}")
+    foreach(layout IN ITEMS "/opt/x;/opt/x/lib64" ";lib" "relative;lib")
+        list(POP_FRONT layout prefix libraries)
+        run(${cmake} -S ${ROOT} -B ${SCRATCH}/layout -D CMAKE_INSTALL_PREFIX:PATH=${prefix} -D CMAKE_INSTALL_LIBDIR:PATH=${libraries}
+            -D DISTLOCK_BUILD_TESTS=OFF -D DISTLOCK_BUILD_BENCH=OFF -D DISTLOCK_BUILD_EXAMPLES=OFF)
+        file(STRINGS ${SCRATCH}/layout/distlock-mutex.pc prefix REGEX "^prefix=")
+        expect("}/[.][.]/[.][.]/?$" "${prefix}")
+    endforeach()
     return()
 endif()
 
@@ -160,6 +163,9 @@ if(WAY MATCHES "^(installed|subdirectory)$")
         set(gets_it "find_package(distlock REQUIRED)")
     endif()
     run(${cmake} -S ${CMAKE_CURRENT_LIST_DIR}/old -B ${SCRATCH}/old ${installed} -D GETS_IT=${gets_it} -Wno-deprecated)
+    file(STRINGS ${SCRATCH}/old/compile_commands.json command REGEX "command.*/distlock/mutex[.]cpp")
+    string(REGEX MATCHALL "-std=[^ ]+" standards "${command}")
+    expect("c[+][+]11.*c[+][+]2.$" "${standards}")
 endif()
 
 if(WAY STREQUAL "installed")
@@ -175,6 +181,14 @@ elseif(WAY STREQUAL "fetched_hiredis")
                                                   "target_link_libraries(hiredis INTERFACE ${system_hiredis_LIBRARY})\n")
     run(${configure} -D DISTLOCK_SOURCE_DIR=${ROOT} -D HIREDIS_SOURCE_DIR=${SCRATCH}/any_name -D hiredis_LIBRARY=no_such_library
         -B ${SCRATCH}/build)
+
+    # The header has to be the project's too, also if the target is defined far from it. A mark in it stops the compiler at once.
+    file(WRITE ${SCRATCH}/marked/hiredis.h "#include <the_own_header_of_the_project>\n")
+    file(WRITE ${SCRATCH}/elsewhere/CMakeLists.txt "add_library(hiredis INTERFACE)\n"
+                                                   "target_include_directories(hiredis INTERFACE ${SCRATCH}/marked)\n")
+    run(${configure} -D DISTLOCK_SOURCE_DIR=${ROOT} -D HIREDIS_SOURCE_DIR=${SCRATCH}/elsewhere -B ${SCRATCH}/far)
+    execute_process(COMMAND ${CMAKE_COMMAND} --build ${SCRATCH}/far --target consumer OUTPUT_VARIABLE output ERROR_VARIABLE output)
+    expect("the_own_header_of_the_project" "${output}")
 else()
     run(${configure} -D DISTLOCK_SOURCE_DIR=${ROOT} -B ${SCRATCH}/build)
     # As a subdirectory of another project, we must not build our tests or examples.

@@ -3,7 +3,12 @@
 
 #include "distlock/reply.hpp"
 
+// A build may name only the folder of hiredis.h. The longer name would then find the system's header, whose structs may not fit the library.
+#if __has_include(<hiredis.h>)
+#include <hiredis.h>
+#else
 #include <hiredis/hiredis.h>
+#endif
 
 #include <cstddef>
 #include <memory>
@@ -24,8 +29,8 @@ inline constexpr std::size_t largest_reply = std::size_t{64} * 1024;
 /// source works with hiredis 0.14 to 1.x.
 class hiredis_reader {
 public:
-    static constexpr int most_levels =
-        7; // a script may return what XREAD does, with five; hiredis 0.14 allows no more (read.c)
+    /// A script may return what XREAD does, which has five. hiredis 0.14 refuses a depth above seven (processMultiBulkItem() in its read.c).
+    static constexpr int most_levels = 7;
 
     /// `largest`: the maximum size of a reply, in octets.
     explicit hiredis_reader(std::size_t largest)
