@@ -51,15 +51,18 @@ TEST(SlotMap, redirection_names_a_slot_and_a_place) {
     ASSERT_TRUE(moved);
     EXPECT_EQ(moved->slot, 3999);
     EXPECT_EQ(moved->to, (node_address{"127.0.0.1", 6381}));
+    EXPECT_FALSE(moved->is_ask);
     const auto ask = slot_redirection_in("ASK 16383 :6381", "asked");
     ASSERT_TRUE(ask);
     EXPECT_EQ(ask->slot, 16383);
     EXPECT_EQ(ask->to, (node_address{"asked", 6381}));
+    EXPECT_TRUE(ask->is_ask);
 }
 
 TEST(SlotMap, what_is_no_redirection_is_none) {
-    for (const char* const text : {"", "MOVED", "MOVED ", "MOVED 1", "MOVED 1 ", "MOVED 1 host", "MOVED x host:1",
-                                   "MOVED  host:1", "MOVED 16384 host:1", "MOVED -1 host:1", "MOVED 65537 host:1"}) {
+    for (const char* const text :
+         {"", "MOVED", "MOVED ", "MOVED 1", "MOVED 1 ", "MOVED 1 host", "MOVED x host:1", "MOVED  host:1",
+          "MOVED 16384 host:1", "MOVED -1 host:1", "MOVED 65537 host:1", "ERR 1 host:1", "ASKING 1 host:1"}) {
         EXPECT_FALSE(slot_redirection_in(text, "asked")) << text;
     }
 }

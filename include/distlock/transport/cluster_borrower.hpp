@@ -120,15 +120,15 @@ public:
         ec = first.ec;
         auto answer = first.answer ? std::move(*first.answer) : at(*first.to).finish(first.asked, deadline, ec);
         for (int i = 0; !ec && first.to != nullptr && i < most_redirections; ++i) {
-            const auto* const to = redirection(answer, *first.to);
-            if (to == nullptr) {
+            const auto said = redirection(answer, *first.to);
+            if (!said) {
                 break;
             }
-            send_again(answer, *to, deadline);
+            send_again(*said, deadline);
             ec = first.ec;
-            answer = ec ? reply{} : at(*to).finish(first.asked, deadline, ec);
+            answer = ec ? reply{} : at(*first.to).finish(first.asked, deadline, ec);
         }
-        if (!ec && first.to != nullptr && is_redirection(answer)) {
+        if (!ec && first.to != nullptr && redirection(answer, *first.to)) {
             answer = endless_redirections();
         }
         note(first.to, ec);
@@ -189,10 +189,6 @@ private:
 
     static reply endless_redirections() {
         return reply::error("TRYAGAIN the cluster's nodes keep redirecting to each other");
-    }
-    static bool is_redirection(const reply& answer) noexcept {
-        return answer.is_error() &&
-               (protocol::has_code(answer.text(), "MOVED") || protocol::has_code(answer.text(), "ASK"));
     }
     static bool is_refused(const reply& release) noexcept {
         return release.is_error() && protocol::may_release_later(release.text(), {});
@@ -256,42 +252,37 @@ private:
         }
     }
 
-    /// Returns the node to which the reply redirects us; nullptr if it is no redirection.
-    const node* redirection(const reply& answer, const node& by) {
-        if (answer.is_error() && protocol::has_code(answer.text(), "CLUSTERDOWN")) {
+    /// Returns where the reply redirects us; nullopt if it does not. Notes what it says about the slot map.
+    std::optional<slot_redirection> redirection(const reply& answer, const node& by) {
+        if (!answer.is_error()) {
+            return std::nullopt;
+        }
+        if (protocol::has_code(answer.text(), "CLUSTERDOWN")) {
             // It may be cut off from the others, and not know that they have replaced it.
             here().ask_last(by);
             here().suspect();
-        }
-        if (!is_redirection(answer)) {
-            return nullptr;
-        }
-        const auto said = slot_redirection_in(answer.text(), by.address.host);
-        if (protocol::has_code(answer.text(), "MOVED")) {
+        } else if (protocol::has_code(answer.text(), "MOVED")) {
             here().suspect(); // more slots have probably moved
         }
-        return said ? &here().at(said->to) : nullptr;
+        return slot_redirection_in(answer.text(), by.address.host);
     }
 
-    /// Sends the oldest posted command to the node that its reply `said` names. Later commands that are redirected there go along, or each
+    /// Sends the oldest posted command to the node that its reply has named. Later commands that are redirected there go along, or each
     /// would take a round trip of its own.
-    void send_again(const reply& said, const node& to, time_point deadline) {
+    void send_again(const slot_redirection& said, time_point deadline) {
+        const auto& to = here().at(said.to);
         auto& next = at(to);
         const auto& first = posted_.front();
-        const std::string_view code = protocol::has_code(said.text(), "ASK") ? "ASK" : "MOVED";
         const auto goes_there_too = [&](const question& other) {
-            if (!other.asked || !other.asked->is_settled() || !other.asked->answer.is_error() ||
-                !protocol::has_code(other.asked->answer.text(), code)) {
-                return false;
-            }
-            const auto named = slot_redirection_in(other.asked->answer.text(), other.to->address.host);
-            return named && named->to == to.address;
+            const auto named =
+                other.asked && other.asked->is_settled() ? redirection(other.asked->answer, *other.to) : std::nullopt;
+            return named && named->to == said.to && named->is_ask == said.is_ask;
         };
         bool goes = false; // a command that follows another one goes if that does
         for (auto& each : posted_) {
             if (&each == &first || !each.follows) {
                 goes = &each == &first || (!first.ec && goes_there_too(each));
-                if (goes && code == "ASK") {
+                if (goes && said.is_ask) {
                     next.ask_before_next();
                 }
             }
@@ -333,14 +324,14 @@ private:
                 ec.clear();
                 continue;
             }
-            const auto* const next = redirection(answer, *to);
-            if (next == nullptr) {
+            const auto said = redirection(answer, *to);
+            if (!said) {
                 return answer;
             }
-            if (protocol::has_code(answer.text(), "ASK")) {
-                at(*next).ask_before_next();
+            to = &here().at(said->to);
+            if (said->is_ask) {
+                at(*to).ask_before_next();
             }
-            to = next;
         }
         if (to == nullptr) {
             ec = refusal_ ? std::error_code{} : errc::unreachable;

@@ -198,7 +198,7 @@ public:
                     return true;
                 }
                 if (const auto moving = slot_redirection_in(answer.text(), each.to->address.host);
-                    moving && protocol::has_code(answer.text(), "ASK")) {
+                    moving && moving->is_ask) {
                     send(each, find_or_add(moving->to), true);
                     return false;
                 }

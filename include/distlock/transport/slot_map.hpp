@@ -50,13 +50,17 @@ inline std::optional<node_address> node_address_in(std::string_view text, std::s
 struct slot_redirection {
     std::uint16_t slot = 0;
     node_address to;
+    bool is_ask = false; ///< the slot is still being moved, so the command needs ASKING in front of it
 };
+/// Returns nullopt for any other error. `asked` is the host that has answered.
 inline std::optional<slot_redirection> slot_redirection_in(std::string_view text, std::string_view asked) {
-    split_off(text, ' ');
+    const auto code = split_off(text, ' ');
     const auto slot = number_in<std::uint16_t>(split_off(text, ' '));
     auto to = node_address_in(text, asked);
-    return slot && *slot < slots_of_a_cluster && to ? std::optional{slot_redirection{*slot, *std::move(to)}}
-                                                    : std::nullopt;
+    if ((code != "MOVED" && code != "ASK") || !slot || *slot >= slots_of_a_cluster || !to) {
+        return std::nullopt;
+    }
+    return slot_redirection{*slot, *std::move(to), code == "ASK"};
 }
 
 /// Consecutive slots of one master, from `first` to `last` inclusive.
