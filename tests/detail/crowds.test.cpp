@@ -89,8 +89,9 @@ TEST(Crowds, after_two_in_a_row_that_were_stopped_the_newest_is_next) {
         all.at(i).reset();
     }
     EXPECT_TRUE(has_turn(*all[4]));
+    EXPECT_TRUE(all[4]->wait({}, stop.get_token()));
     all[4].reset();
-    EXPECT_TRUE(has_turn(*all[2]));
+    EXPECT_TRUE(has_turn(*all[2])) << "although the newest was stopped too";
 }
 
 TEST(Crowds, the_next_one_is_woken) {

@@ -19,7 +19,7 @@ namespace distlock::detail {
 
 /// The threads of one process that wait for locks at a server. Of those that wait for the same key, only one asks the server. When it
 /// leaves, the thread that has waited longest takes over; or, if it has run out of time, one that has not. If two in a row were stopped,
-/// the newest takes over: in a backlog of waits that are stopped after some time, the oldest is always about to be stopped too.
+/// the newest takes over: in a backlog of waits that are stopped after some time, the oldest is always about to be stopped too. Then it is the oldest's turn again, because that one may never be stopped.
 template <threading_clock Clock>
 class crowds {
 public:
@@ -87,7 +87,7 @@ public:
         time_point since_;
         std::stop_token stop_;
         bool has_turn_ = false;
-        bool follows_a_stop_ = false; // it has got the turn from a thread that was stopped
+        bool follows_a_stop_ = false; // it has got the turn, as the oldest, from a thread that was stopped
         sleeper<Clock> bell_{};
     };
 
@@ -102,8 +102,9 @@ private:
             next = first_with_time(places_, now, is_for_key);
         } else if (leaving.follows_a_stop_ && leaving.stop_.stop_requested()) {
             next = std::prev(std::find_if(places_.rbegin(), places_.rend(), is_for_key).base());
+        } else {
+            (*next)->follows_a_stop_ = leaving.stop_.stop_requested();
         }
-        (*next)->follows_a_stop_ = leaving.stop_.stop_requested();
         (*next)->has_turn_ = true;
         (*next)->bell_.call();
     }
