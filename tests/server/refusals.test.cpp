@@ -332,6 +332,25 @@ TEST_F(Refusals, WithoutEvalshaScriptsAreSentAsAWhole) {
     ask({"ACL", "DELUSER", "plain"});
 }
 
+TEST_F(Refusals, WithoutEvalshaReleasesInARowNeedNobodyToReadTheirAnswers) {
+    if (!has_script_flags()) {
+        GTEST_SKIP() << "Redis 6.2 does not tell a script about rights";
+    }
+    const redis_server own;
+    auto admin = own.connect_admin();
+    admin.command({"ACL", "SETUSER", "default", "-evalsha"});
+    hiredis_connection redis{own.url_unix()};
+    lock_type first{redis, "a"};
+    lock_type second{redis, "b"};
+    first.lock();
+    second.lock();
+    admin.command({"CLIENT", "PAUSE", "100000", "WRITE"}); // so the first release is unanswered when the second is sent
+    first.unlock();
+    second.unlock();
+    admin.command({"CLIENT", "UNPAUSE"});
+    EXPECT_TRUE(eventually([&] { return !admin.exists("a") && !admin.exists("b"); }));
+}
+
 TEST_F(Refusals, NoScriptsIsAskedWhileWritesArePaused) {
     if (!has_script_flags()) {
         GTEST_SKIP() << "Redis 6.2 holds up all scripts then, and nobody can log in";

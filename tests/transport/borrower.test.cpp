@@ -79,6 +79,18 @@ TEST_F(Borrower, the_release_of_an_attempt_that_has_timed_out_follows_it_over_th
     EXPECT_EQ(lock.receive(in(5s), ec), reply::integer(1)) << "the answer comes over the next connection";
 }
 
+TEST_F(Borrower, an_attempt_keeps_its_connection_although_an_older_command_is_overdue) {
+    constexpr std::array<std::string_view, 2> release{"DEL", "k"};
+    lock.execute(ping, in(5s), ec);
+    answer_only_logins();
+    lock.send(ping, in(5s), ec);
+    waiting_clock::time += 500ms;
+    lock.execute(take, in(700ms), ec);
+    there.connecting = stream::progress::pending;
+    lock.entrust(release, {}, ec);
+    EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+}
+
 class BorrowerWithReleases : public Borrower {
 protected:
     BorrowerWithReleases() { lock.execute(ping, in(1s), ec); }
@@ -111,10 +123,20 @@ TEST_F(BorrowerWithReleases, only_the_first_of_a_backlog_brings_the_script) {
     release("b");
     release("c");
     release("d", protocol::exclusive::release_script);
-    EXPECT_EQ(heard(), "AbcD");
-    expect_answers(4);
     release("e");
-    EXPECT_EQ(heard(), "E") << "the server may have forgotten the script since";
+    EXPECT_EQ(heard(), "AbcDe") << "also if two scripts take turns";
+    expect_answers(5);
+    release("f");
+    EXPECT_EQ(heard(), "F") << "the server may have forgotten the script since";
+}
+
+TEST_F(Borrower, every_release_brings_its_script_if_the_login_says_that_hashes_are_forbidden) {
+    there.rights = ":2\r\n";
+    lock.execute(ping, in(1s), ec);
+    const std::array<std::string_view, 4> release{"EVAL", protocol::line_script.text, "1", "k"};
+    lock.entrust(release, in(1s), ec);
+    lock.entrust(release, in(1s), ec);
+    EXPECT_EQ(std::ranges::count(there.heard, argv{release.begin(), release.end()}), 2);
 }
 
 TEST_F(BorrowerWithReleases, each_connection_gets_the_script) {

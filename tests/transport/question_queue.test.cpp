@@ -148,12 +148,23 @@ TEST_F(QuestionQueueOfASet, the_next_master_hears_of_the_latest_releases_too) {
     EXPECT_TRUE(old->is_free()) << "too old to be unknown to anybody";
     const auto asked = ask({"PING"});
     break_stream();
-    all.note_login(true);
+    all.note_login(true, false);
     EXPECT_EQ(send(), octets + "*1\r\n$4\r\nPING\r\n");
     EXPECT_TRUE(hear(reply::integer(1), false));
     EXPECT_EQ(late->answer, reply::integer(0)) << "what was told stays";
     EXPECT_TRUE(hear(reply::status("PONG")));
     EXPECT_TRUE(asked->is_settled());
+}
+
+TEST_F(QuestionQueue, gives_a_large_release_more_time_after_each_connection_that_has_not_answered_it) {
+    const auto large = ask({"EVAL", std::string(20'000, 'x'), "0"}, true);
+    const auto small = release();
+    for (const auto expected : {2s, 4s, 8s, 16s, 16s}) {
+        send();
+        break_stream();
+        EXPECT_EQ(large->patience, expected);
+    }
+    EXPECT_EQ(small->patience, 1s);
 }
 
 TEST_F(QuestionQueue, sends_a_long_queue_in_pieces) {
@@ -349,7 +360,7 @@ TEST_F(QuestionQueueOfASet, forgets_no_release_until_there_is_a_master_again) {
     break_stream();
     EXPECT_TRUE(all.has_any_before({}));
     set_clock::time += 1min;
-    all.note_login(false);
+    all.note_login(false, false);
     EXPECT_FALSE(given_back->is_free());
     ping();
     EXPECT_TRUE(given_back->is_free());
@@ -374,7 +385,7 @@ TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {
     };
     const auto first = carry_out(release());
     break_stream();
-    all.note_login(true);
+    all.note_login(true, false);
     carry_out(first); // it still counts as one
     const auto second = carry_out(release());
     for (int i = 1; i < 10'000; ++i) {

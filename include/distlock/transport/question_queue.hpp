@@ -4,10 +4,12 @@
 #include "distlock/clock.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/error.hpp"
+#include "distlock/protocol/command.hpp"
 #include "distlock/protocol/server_errors.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/question.hpp"
 
+#include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -17,6 +19,7 @@
 #include <string_view>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 namespace distlock::detail {
 
@@ -73,7 +76,8 @@ public:
     bool has_kept() const noexcept { return !kept_.empty(); }
 
     /// Called after each login. Another server may not know the latest releases, so it gets them first.
-    void note_login(bool is_another_server) noexcept {
+    void note_login(bool is_another_server, bool forbids_hashes) noexcept {
+        shares_texts_ = shares_texts_ && !forbids_hashes;
         are_kept_in_doubt_ = false;
         if (is_another_server) {
             kept_.append(std::move(unsent_));
@@ -118,9 +122,10 @@ public:
         }
         auto whose = asked_.take(oldest);
         forget_releases(whose->sent_at);
-        brings_text_ = brings_text_ == whose.get() ? nullptr : brings_text_;
-        if (whose->was_sent_by_hash() && whose->coming.is_error() &&
-            protocol::remedy_for(whose->coming.text()) == protocol::remedy::whole_text) {
+        if (!whose->was_sent_by_hash()) {
+            std::erase(texts_under_way_, whose->script);
+        } else if (whose->coming.is_error() &&
+                   protocol::remedy_for(whose->coming.text()) == protocol::remedy::whole_text) {
             shares_texts_ = false; // EVALSHA is forbidden, or a proxy leads to several servers
             whose->sent_at = {};
             unsent_.push_back(std::move(whose));
@@ -168,7 +173,7 @@ public:
         }
         out_.clear();
         gone_ = 0;
-        brings_text_ = nullptr;
+        texts_under_way_.clear();
         const bool has_unanswered = !asked_.empty();
         are_kept_in_doubt_ = !kept_.empty();
         auto releases = std::move(refused_);
@@ -178,6 +183,7 @@ public:
             if (each->is_release) {
                 // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
                 each->settle(ec, why, monitor_);
+                allow_for_size(*each);
                 each->sent_at = {};
                 releases.push_back(std::move(each));
             } else {
@@ -251,10 +257,20 @@ private:
     /// Releases bring their script along, because nobody may be left to read the answer NOSCRIPT. But a backlog of them would fill the network, so
     /// those behind an unanswered one with the same script go by its hash.
     void append(question_type& next) {
-        const bool shares = shares_texts_ && brings_text_ != nullptr && brings_text_->script == next.script;
-        next.append_to(out_, shares);
-        if (next.script != nullptr && !shares) {
-            brings_text_ = &next;
+        const bool is_under_way = std::ranges::count(texts_under_way_, next.script) > 0;
+        texts_under_way_.reserve(texts_under_way_.size() + 1); // nothing may fail once the command is appended
+        next.append_to(out_, is_under_way && shares_texts_);
+        if (next.script != nullptr && !is_under_way) {
+            texts_under_way_.push_back(next.script);
+        }
+    }
+
+    /// A slow network may need longer than the time-out for a large release, which would then break every connection in turn.
+    static void allow_for_size(question_type& unanswered) noexcept {
+        constexpr std::size_t large = 16'384; // only a multi_lock's can be larger
+        constexpr std::chrono::seconds enough{10};
+        if (unanswered.octets.size() > large && unanswered.patience < enough) {
+            unanswered.patience *= 2;
         }
     }
 
@@ -298,11 +314,11 @@ private:
 
     calling_mutex<Clock>& monitor_;
     chain<question_type> unsent_;
-    chain<question_type> asked_;                 // sent, but not answered
-    chain<question_type> refused_;               // releases to be sent again
-    std::uint64_t searched_for_ = 0;             // this stream has got all releases that were unsent
-    std::string_view refusal_;                   // of the latest release: a code from the table of errors
-    const question_type* brings_text_ = nullptr; // the latest release in asked_ that was sent with its script
+    chain<question_type> asked_;                           // sent, but not answered
+    chain<question_type> refused_;                         // releases to be sent again
+    std::uint64_t searched_for_ = 0;                       // this stream has got all releases that were unsent
+    std::string_view refusal_;                             // of the latest release: a code from the table of errors
+    std::vector<const protocol::script*> texts_under_way_; // of releases in asked_
     bool shares_texts_ = true;
     bool keeps_releases_;
     chain<question_type> kept_; // carried out, but maybe unknown to the next master
