@@ -66,6 +66,8 @@ using RenewalBatchToOneServer = batch_test<pipeline_to_one_server>;
 TEST_F(RenewalBatchToOneServer, tries_only_once_to_connect) {
     expect_renewal("a").fails(errc::unreachable);
     EXPECT_EQ(send(), confirmed_and_missed(0, 3));
+    EXPECT_EQ(redis.calls().back().deadline, begun + 1s)
+        << "a handshake that is left halfway runs out before the next round";
 }
 
 TEST_F(RenewalBatchToOneServer, sends_the_text_of_a_script_once_unless_evalsha_is_forbidden) {

@@ -471,14 +471,17 @@ TEST_F(RenewalRounds, stop_without_looking_for_a_new_master) {
     EXPECT_EQ(server.looks, times{});
 }
 
-TEST_F(RenewalRounds, renew_all_leases_at_once_on_a_new_master) {
+TEST_F(RenewalRounds, renew_all_leases_at_once_on_a_new_master_and_again_two_seconds_later) {
     server.has_sentinels = true;
     add("a");
     add("b", {.ttl = 1h});
     run_until(700ms);
     server.has_new_master = true;
-    run_until(5s);
-    EXPECT_EQ(server.renewals, (strings{"a at 1000", "b at 1000"}));
+    run_until(1200ms);
+    add("granted by the old master", {.ttl = 2h});
+    run_until(6s);
+    EXPECT_EQ(server.renewals,
+              (strings{"a at 1000", "b at 1000", "a at 3000", "b at 3000", "granted by the old master at 3000"}));
 }
 
 // ---- releases that may not have reached the server

@@ -111,8 +111,8 @@ private:
         std::error_code ec;
         std::vector<const protocol::script*> taught;
         const auto begun = Clock::now();
-        // Keep half of the time for the replies, even if a server cannot be connected to.
-        const auto sent_by = begun + (deadline_ - begun) / 2;
+        // If one of several servers cannot be connected to, keep half of the time for the others' replies.
+        const auto sent_by = exchange<Conn>::has_one_server ? deadline_ : begun + (deadline_ - begun) / 2;
         for (auto& each : all) {
             protocol::command command;
             asked_at_ = Clock::now();
