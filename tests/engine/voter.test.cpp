@@ -166,6 +166,14 @@ TEST_F(Voter, may_hold_a_lock_that_it_has_only_extended) {
     EXPECT_TRUE(voter.may_hold());
 }
 
+TEST_F(Voter, may_hold_an_adopted_lock_although_it_could_not_be_asked) {
+    protocol::command adoption;
+    protocol::redlock{}.adopt(adoption, "k", "token", 10s);
+    master.connects_in(1h);
+    ask(adoption);
+    EXPECT_TRUE(voter.may_hold());
+}
+
 TEST_F(Voter, has_nothing_to_release_in_a_key_of_another_type) {
     EXPECT_EQ(ask(acquire, reply::error("WRONGTYPE")), state::refused);
     EXPECT_EQ(ask(release, reply::error("WRONGTYPE")), state::no);

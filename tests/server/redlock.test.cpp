@@ -269,6 +269,36 @@ TEST(RedlockAdoption, writes_its_fencing_number_to_a_quorum) {
     EXPECT_GT(giver.fence(), ahead);
 }
 
+TEST(RedlockAdoption, does_not_take_an_old_number_from_masters_that_have_rejoined) {
+    fleet servers{3};
+    masters_of masters{servers.urls(), patient_quorum};
+    redlock giver{masters, "r", {.fenced = true}};
+    redlock taker{masters, "r", {.fenced = true}};
+    giver.lock();
+    const std::string token{giver.token()};
+    const auto all_hold_it = [&] { return giver.extend() && servers.holding("r", token) == 3; };
+    ASSERT_TRUE(eventually(all_hold_it));
+    for (std::size_t i = 0; i < 2; ++i) { // as after a restart from a snapshot
+        servers.at(i).set("{r}:distlock.fence", "7", 1h);
+        servers.at(i).command({"DEL", "r"});
+        ASSERT_TRUE(eventually(all_hold_it));
+    }
+    servers[2].kill9();
+    ASSERT_TRUE(taker.adopt(giver.detach()));
+    EXPECT_GE(taker.fence(), giver.fence());
+}
+
+TEST(RedlockAdoption, does_not_spread_the_longest_time_of_one_master) {
+    fleet servers{3};
+    masters_of masters{servers.urls(), patient_quorum};
+    const std::string token(32, 'a');
+    servers.at(0).set("r", token, 1h); // its clock was set back
+    servers.at(1).set("r", token, 30s);
+    redlock taker{masters, "r", {.ttl = 30s, .fenced = true}};
+    ASSERT_TRUE(taker.adopt(token));
+    EXPECT_LE(servers.at(1).pttl("r"), 30'000);
+}
+
 TEST_P(RedlockFaults, case_57_every_subset_of_five) {
     fleet servers{5};
     masters_of masters{servers.urls(), {.patience = 500ms}};

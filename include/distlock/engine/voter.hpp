@@ -53,6 +53,8 @@ public:
         if (entrusts && protocol::redlock::grants(command)) {
             // The connection has the releases of our earlier tokens. A master that stays away must not be owed those of all later ones too.
             vote_.may_hold = false;
+        } else if (command.is(protocol::redlock::adopt_script)) {
+            vote_.may_hold = true; // the earlier owner may have reached it, even if we do not
         }
         vote_.is = vote::state::to_be_asked;
         code_ = round_code_ = command.code();
@@ -262,7 +264,6 @@ private:
         } else {
             const bool says_no = answer->is_nil() || (answer->is_integer() && answer->as_integer() <= 0);
             vote_.become(says_no ? vote::state::no : vote::state::yes);
-            // A master that confirms an extension holds the key, even if this object did not acquire it (after adopt()).
             vote_.may_hold = (vote_.may_hold || !says_no) && !gives_back;
         }
         vote_.answer = std::move(*answer);

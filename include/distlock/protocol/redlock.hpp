@@ -184,11 +184,7 @@ return 1)",
 
     // The same as the exclusive lock's, but it never shortens the lease. An extension counts as finished once a quorum has confirmed it, so it may
     // reach another master after a later and longer one. Only shorten() can cut a key short.
-    static constexpr lua extend_text{not_ours_source, R"(
-local held = redis.pcall('get', KEYS[1])
-if held ~= ARGV[1] then return not_ours(KEYS[1], held) end
-local keep = ARGV[2] + 3600000
-if KEYS[2] and redis.call('pttl', KEYS[2]) < keep then redis.call('pexpire', KEYS[2], keep) end
+    static constexpr lua extend_text{not_ours_source, extend_checks, R"(
 return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), ARGV[2]))
 )"};
     static constexpr script extend_script{extend_text.text(), "0607c91d0326d8024ec0b79d117f96914c5a94f7"};
@@ -213,13 +209,21 @@ return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), ARGV
         return asked.is(release_script) || asked.is(keep_script) || asked.is(give_back_script);
     }
 
-    // KEYS[1] the lock, ARGV[1] our token, ARGV[2] the ttl in ms, ARGV[3] the longest time in ms for which the key may live.
+    // KEYS[1] the lock, KEYS[2] its fencing counter if it has one, ARGV[1] our token, ARGV[2] the ttl in ms, ARGV[3] the longest time in ms for which
+    // the key may live.
     // Restores the key on a master that has lost it, after a quorum has confirmed an extension. Returns 2 if it did, otherwise 0. This
     // command may be delayed, and the lock may have been released over another connection by then. So the key lives only for a moment,
-    // until an extension follows, which cannot create it.
+    // until an extension follows, which cannot create it. The master may have an earlier lease's number, which adopt() would
+    // take for this one's. So the counter is raised to the server's time.
     static constexpr script rejoin_script{
-        R"(return redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', math.min(ARGV[2], ARGV[3])) and 2 or 0)",
-        "f20c7706ded55650f034d98cff1e8967e60849f6"};
+        R"(if not redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', math.min(ARGV[2], ARGV[3])) then return 0 end
+if KEYS[2] then
+  local time = redis.call('time')
+  local now = time[1] * 1000000 + time[2]
+  if (tonumber(redis.call('get', KEYS[2]) or now) or now) < now then redis.call('set', KEYS[2], now, 'PX', ARGV[2] + 3600000) end
+end
+return 2)",
+        "c6b8b2e32eb7adcd271750bfcadbb115f7f567de"};
 
     static bool extends(const command& asked) noexcept {
         return asked.is(extend_script) || asked.is(exclusive::extend_script);
