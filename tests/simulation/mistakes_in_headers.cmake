@@ -124,6 +124,8 @@ mistake(not_rolled_back redlock engine/acquirer.hpp "if (server_.left_parts() ||
         "if ((!PLANTED(not_rolled_back) && server_.left_parts()) ||")
 mistake(numbers_not_written_back redlock engine/election.hpp "if (!this->protocol_.fenced() && !has_rivals()) {"
         "if (PLANTED(numbers_not_written_back) || (!this->protocol_.fenced() && !has_rivals())) {")
+mistake(a_quorum_ends_a_shortening redlock engine/lease.hpp "if (shortens && server_.is_outstanding()) {"
+        "if (shortens && server_.is_outstanding() && !PLANTED(a_quorum_ends_a_shortening)) {")
 mistake(silence_is_consent redlock engine/voter.hpp "vote_.become(vote::state::no_answer, trouble());"
         "if (PLANTED(silence_is_consent)) { vote_.become(vote::state::yes); vote_.answer = reply::status(\"OK\"); } else { @TEXT@ }")
 mistake(only_who_is_there_is_told_of_a_release redlock engine/voter.hpp "if (gives_back && vote_.may_hold && !was_told_) {"

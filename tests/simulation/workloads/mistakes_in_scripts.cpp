@@ -76,6 +76,9 @@ const registered_mistakes all{
      "redlock",
      {"if held ~= ARGV[1] then return -1 end\nredis.call('set', KEYS[1], ARGV[1], 'PX', math",
       "redis.call('set', KEYS[1], ARGV[1], 'PX', math"}},
+    {"a_late_extension_shortens",
+     "redlock",
+     {"'pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), ARGV[2]))", "'pexpire', KEYS[1], ARGV[2])"}},
 };
 
 } // namespace

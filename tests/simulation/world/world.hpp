@@ -157,6 +157,8 @@ public:
     /// For the invariants: returns the token that its lock claims to own now, or an empty one. Not set while the client
     /// has no lock object.
     std::function<std::string_view()> held_token;
+    /// Returns for how long it counts on that token. Only asked while it has one, and only by workloads that set it.
+    std::function<lease_clock::duration()> lease_left;
     /// Returns true if the client should have been notified by now that its lease is over. Not set while it has no
     /// lease.
     std::function<bool()> ought_to_know;
