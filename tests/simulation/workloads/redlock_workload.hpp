@@ -192,10 +192,10 @@ private:
 
     void extend() {
         const auto longest = me_.where().drawn().ttl / parameters::ms;
-        const std::chrono::milliseconds other_ttl{me_.dice().between(longest / 6 + 1, longest)};
+        const std::chrono::milliseconds other_ttl{me_.dice().between(longest / 8 + 1, longest / 2 + 1)};
         const bool was_lost = me_.ask([&] { return lock_->lost() != loss_reason::none; });
         std::error_code ec;
-        if ((me_.dice().happens(0.3) ? lock_->extend(other_ttl, ec) : lock_->extend(ec)) && was_lost) {
+        if ((me_.dice().happens(0.5) ? lock_->extend(other_ttl, ec) : lock_->extend(ec)) && was_lost) {
             me_.where().violated(me_.name() + " extended what it had lost");
         }
     }
