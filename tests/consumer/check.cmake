@@ -181,6 +181,8 @@ elseif(WAY STREQUAL "fetched_hiredis")
                                                   "target_link_libraries(hiredis INTERFACE ${system_hiredis_LIBRARY})\n")
     run(${configure} -D DISTLOCK_SOURCE_DIR=${ROOT} -D HIREDIS_SOURCE_DIR=${SCRATCH}/any_name -D hiredis_LIBRARY=no_such_library
         -B ${SCRATCH}/build)
+    file(REAL_PATH ${SCRATCH}/build/distlock/hiredis_by_its_name/hiredis/hiredis.h header)
+    expect("/any_name/hiredis[.]h$" "${header}")
 
     # The header has to be the project's too, also if the target is defined far from it. A mark in it stops the compiler at once.
     file(WRITE ${SCRATCH}/marked/hiredis.h "#include <the_own_header_of_the_project>\n")

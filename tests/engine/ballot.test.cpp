@@ -274,15 +274,13 @@ TEST_F(Ballot, on_an_extension_counts_the_silence_of_a_master_from_its_last_repl
     EXPECT_EQ(time_for(extension), 30ms + patience);
 }
 
-TEST_F(Ballot, stops_restoring_when_a_stop_is_requested) {
+TEST_F(Ballot, does_not_spin_while_it_restores_after_a_stop) {
     two_answer(done);
     ballot->begin(extension, manual_clock::now() + 10s);
     EXPECT_FALSE(ballot->go_on());
     request_stop();
     ballot->wait();
-    EXPECT_TRUE(ballot->go_on());
-    EXPECT_EQ(manual_clock::elapsed(), 0ms);
-    EXPECT_EQ(ballot->result(ec), done);
+    EXPECT_EQ(manual_clock::elapsed(), patience);
 }
 
 TEST_F(Ballot, restores_nothing_without_a_majority) {

@@ -100,7 +100,7 @@ public:
         }
         if (stage_ == stage::restoring) {
             const auto is_busy = [this](auto& each) { return each.restore(*command_); };
-            if (std::ranges::count_if(masters_, is_busy) == 0 || now >= deadline_ || now >= stops_at()) {
+            if (std::ranges::count_if(masters_, is_busy) == 0 || now >= deadline_) {
                 stage_ = stage::over;
             }
         }
@@ -110,7 +110,9 @@ public:
     void wait() {
         using waited_for = std::remove_reference_t<typename channel<Conn>::type>;
         waiting_.clear();
-        auto until = stage_ == stage::last_moment ? until_ : std::min(deadline_, stops_at());
+        auto until = stage_ == stage::last_moment ? until_
+                     : stage_ == stage::voting    ? std::min(deadline_, stops_at())
+                                                  : deadline_;
         for (auto& each : masters_) {
             if (each.is_asked() || each.is_connecting()) {
                 waiting_.push_back(&each.connection());
