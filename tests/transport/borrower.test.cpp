@@ -79,16 +79,13 @@ TEST_F(Borrower, the_release_of_an_attempt_that_has_timed_out_follows_it_over_th
     EXPECT_EQ(lock.receive(in(5s), ec), reply::integer(1)) << "the answer comes over the next connection";
 }
 
-TEST_F(Borrower, an_attempt_keeps_its_connection_although_an_older_command_is_overdue) {
-    constexpr std::array<std::string_view, 2> release{"DEL", "k"};
+TEST_F(Borrower, an_attempt_does_not_keep_a_connection_on_which_an_older_command_is_overdue) {
     lock.execute(ping, in(5s), ec);
     answer_only_logins();
     lock.send(ping, in(5s), ec);
-    waiting_clock::time += 500ms;
-    lock.execute(take, in(700ms), ec);
-    there.connecting = stream::progress::pending;
-    lock.entrust(release, {}, ec);
-    EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+    waiting_clock::time += 800ms;
+    EXPECT_EQ(time_taken_by([&] { lock.execute(take, in(5s), ec); }), 200ms);
+    EXPECT_EQ(ec, errc::unknown_outcome);
 }
 
 class BorrowerWithReleases : public Borrower {

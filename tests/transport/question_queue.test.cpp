@@ -157,9 +157,10 @@ TEST_F(QuestionQueueOfASet, the_next_master_hears_of_the_latest_releases_too) {
 }
 
 TEST_F(QuestionQueue, gives_a_large_release_more_time_after_each_connection_that_has_not_answered_it) {
-    const auto large = ask({"EVAL", std::string(20'000, 'x'), "0"}, true);
-    const auto small = release();
-    for (const auto expected : {2s, 4s, 8s, 16s, 16s}) {
+    const auto large = ask({"EVAL", std::string(150'000, 'x'), "0"}, true);
+    const auto small = ask({"EVAL", std::string(60'000, 'x'), "0"}, true);
+    for (const auto expected : {2s, 4s, 4s}) {
+        send();
         send();
         break_stream();
         EXPECT_EQ(large->patience, expected);

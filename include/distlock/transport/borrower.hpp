@@ -223,6 +223,8 @@ public:
         }
         return is;
     }
+    /// True if the last attempt to connect has failed, whichever lock made it.
+    bool has_failed() { return common().has_failed(); }
     /// Connects, sends and reads as far as that is possible without waiting.
     void go_on() { common().go_on(); }
     /// Waits until ready() or try_receive() of one of them may make progress, or until `until`, but never longer than 5 ms.
@@ -319,7 +321,7 @@ private:
 
     /// Closes our idle connections if the shared one cannot connect. The server may be full, and over TLS it does not say so.
     void make_room() {
-        if (common().has_failed()) {
+        if (has_failed()) {
             here().close_idle();
         }
     }

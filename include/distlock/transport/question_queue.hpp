@@ -265,11 +265,11 @@ private:
         }
     }
 
-    /// A slow network may need longer than the time-out for a large release, which would then break every connection in turn.
+    /// A slow network may need longer than the time-out for the release of a large multi_lock, which would then break every connection in turn.
+    /// But more patience also delays the notice of a dead connection, so it is limited by the size.
     static void allow_for_size(question_type& unanswered) noexcept {
-        constexpr std::size_t large = 16'384; // only a multi_lock's can be larger
-        constexpr std::chrono::seconds enough{10};
-        if (unanswered.octets.size() > large && unanswered.patience < enough) {
+        constexpr std::size_t octets_per_second = 32'768;
+        if (unanswered.patience < std::chrono::seconds{unanswered.octets.size() / octets_per_second}) {
             unanswered.patience *= 2;
         }
     }
