@@ -33,7 +33,8 @@ struct quorum_options {
 };
 
 /// Several independent masters that act as one server. A command goes to all of them at once, and the result is what a
-/// quorum (more than half of them) answers. One server is a quorum of one. A silent master does not delay the others.
+/// quorum (more than half of them) answers. One server is a quorum of one. A silent master delays only
+/// extensions, by the `patience`.
 ///
 ///     distlock::quorum<distlock::hiredis_connection> masters{{"redis://a", "redis://b", "redis://c"}};
 ///     distlock::redlock lock{masters, "orders:42", {.ttl = 10s}};

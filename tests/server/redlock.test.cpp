@@ -288,6 +288,19 @@ TEST(RedlockAdoption, does_not_take_an_old_number_from_masters_that_have_rejoine
     EXPECT_GE(taker.fence(), giver.fence());
 }
 
+TEST(Redlock, a_master_rejoins_although_its_counter_is_of_another_type) {
+    fleet servers{3};
+    masters_of masters{servers.urls(), patient_quorum};
+    redlock lock{masters, "r", {.ttl = 1h, .fenced = true}};
+    lock.lock();
+    const std::string token{lock.token()};
+    ASSERT_TRUE(eventually([&] { return lock.extend() && servers.holding("r", token) == 3; }));
+    servers.at(0).command({"DEL", "r", "{r}:distlock.fence"});
+    servers.at(0).command({"RPUSH", "{r}:distlock.fence", "x"});
+    ASSERT_TRUE(lock.extend());
+    EXPECT_GT(servers.at(0).pttl("r"), 3'000'000);
+}
+
 TEST(RedlockAdoption, does_not_spread_the_longest_time_of_one_master) {
     fleet servers{3};
     masters_of masters{servers.urls(), patient_quorum};

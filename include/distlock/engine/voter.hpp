@@ -49,11 +49,11 @@ public:
     std::string name() const { return std::string{address_of(conn_, "a master")}; }
 
     /// A round begins.
-    void begin(const protocol::command& command) noexcept {
+    void begin(const protocol::command& command) {
         if (entrusts && protocol::redlock::grants(command)) {
             // The connection has the releases of our earlier tokens. A master that stays away must not be owed those of all later ones too.
             vote_.may_hold = false;
-        } else if (command.is(protocol::redlock::adopt_script)) {
+        } else if (command.is(protocol::redlock::adopt_script) && !stays_away()) {
             vote_.may_hold = true; // the earlier owner may have reached it, even if we do not
         }
         vote_.is = vote::state::to_be_asked;
@@ -118,6 +118,14 @@ public:
     }
 
 private:
+    bool stays_away() {
+        if constexpr (requires { conn_.has_failed(); }) {
+            return conn_.has_failed();
+        } else {
+            return false;
+        }
+    }
+
     void send(protocol::command& command) {
         const auto now = Clock::now();
         const bool gives_back = protocol::redlock::gives_back(command);

@@ -220,10 +220,10 @@ return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), ARGV
 if KEYS[2] then
   local time = redis.call('time')
   local now = time[1] * 1000000 + time[2]
-  if (tonumber(redis.call('get', KEYS[2]) or now) or now) < now then redis.call('set', KEYS[2], now, 'PX', ARGV[2] + 3600000) end
+  if (tonumber(redis.pcall('get', KEYS[2]) or now) or now) < now then redis.call('set', KEYS[2], now, 'PX', ARGV[2] + 3600000) end
 end
 return 2)",
-        "c6b8b2e32eb7adcd271750bfcadbb115f7f567de"};
+        "47f83dd62fdd417a1b26abe1790c7174a2b12214"};
 
     static bool extends(const command& asked) noexcept {
         return asked.is(extend_script) || asked.is(exclusive::extend_script);
