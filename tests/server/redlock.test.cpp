@@ -288,7 +288,7 @@ TEST(RedlockAdoption, does_not_take_an_old_number_from_masters_that_have_rejoine
     EXPECT_GE(taker.fence(), giver.fence());
 }
 
-TEST(Redlock, a_master_rejoins_although_its_counter_is_of_another_type) {
+TEST(RedlockRejoining, a_master_rejoins_although_its_counter_is_of_another_type) {
     fleet servers{3};
     masters_of masters{servers.urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 1h, .fenced = true}};
