@@ -63,9 +63,11 @@ public:
     bool left_parts() const noexcept { return last_.left_parts; }
     bool is_split() const noexcept { return last_.is_split; }
     std::int64_t obstacle() const noexcept { return obstacle_; }
+    bool is_outstanding() const noexcept { return one_is_late; }
     std::string_view last_error() const noexcept { return "the table"; }
 
-    std::deque<round> plan; ///< releases beyond it succeed
+    std::deque<round> plan;   ///< releases beyond it succeed
+    bool one_is_late = false; ///< a master that does not answer within the round
     std::vector<std::string> log;
     std::vector<std::string> names;     ///< of the waiter in each acquire
     std::vector<int> ranks;             ///< the same
@@ -84,6 +86,8 @@ private:
             EXPECT_EQ(argv[6], names.back());
         } else if (command.is(protocol::redlock::confirm_script)) {
             text += "confirm for " + argv[6] + ", number " + argv[7];
+        } else if (protocol::redlock::extends(command)) {
+            text += (command.is(protocol::redlock::extend_script) ? "at least " : "exactly ") + argv[5];
         } else {
             text += command.is(protocol::redlock::release_script) ? "release" : "something else";
         }
@@ -129,6 +133,33 @@ TEST_F(Election, takes_one_round_without_rivals) {
     masters.plan = {granted};
     EXPECT_TRUE(lock.try_lock_for(1s));
     EXPECT_EQ(masters.log, lines{first_question});
+}
+
+TEST_F(Election, only_an_extension_that_is_meant_to_may_shorten_the_keys) {
+    masters.plan = {granted, done, done, done};
+    lock.lock();
+    EXPECT_TRUE(lock.extend(30s) && lock.extend(10s) && lock.extend(1min));
+    EXPECT_EQ(masters.log, (lines{first_question, "at least 30000", "exactly 10000", "at least 60000"}));
+    EXPECT_GT(lock.remaining(), 50s) << "all masters have answered the shortening";
+}
+
+TEST_F(Election, a_shortening_that_a_master_has_not_answered_limits_later_extensions) {
+    masters.one_is_late = true;
+    masters.plan = {granted, done, done, done, done};
+    lock.lock();
+    EXPECT_TRUE(lock.extend(40s) && lock.extend(1min));
+    EXPECT_GT(lock.remaining(), 50s) << "a late extension does no harm";
+    EXPECT_TRUE(lock.extend(10s) && lock.extend(1min));
+    EXPECT_LT(lock.remaining(), 10s);
+}
+
+TEST_F(Election, a_refused_shortening_counts_if_a_master_may_still_carry_it_out) {
+    masters.one_is_late = true;
+    masters.plan = {granted, {reply::error("OOM")}};
+    lock.lock();
+    EXPECT_FALSE(lock.extend(10s, ec));
+    EXPECT_LT(lock.remaining(), 10s);
+    EXPECT_EQ(lock.detach(ec), "");
 }
 
 TEST_F(Election, a_short_wait_gives_the_masters_twice_as_long_as_their_last_grant_took) {

@@ -384,6 +384,15 @@ TEST(Renewal, can_be_hurried_after_the_last_one_but_not_beyond_max_hold) {
     EXPECT_EQ(one.it.due(), never);
 }
 
+TEST(Renewal, is_only_hurried_until_it_is_confirmed) {
+    lease one;
+    one.it.hurry(requested + 1s);
+    one.send_and_answer(requested + 1s, yes());
+    one.held.extend(requested + 2s, 100s);
+    protocol::command needless;
+    EXPECT_FALSE(one.it.write(needless, requested + 11s));
+}
+
 // ---- danger zone
 
 TEST(Renewal, warns_once_when_the_danger_zone_begins) {

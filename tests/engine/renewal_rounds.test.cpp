@@ -484,6 +484,24 @@ TEST_F(RenewalRounds, renew_all_leases_at_once_on_a_new_master_and_again_two_sec
               (strings{"a at 1000", "b at 1000", "a at 3000", "b at 3000", "granted by the old master at 3000"}));
 }
 
+struct timed_quorum : timed_server {
+    reply ask(protocol::command& command, time_point deadline, std::error_code& ec) {
+        return execute(command.argv(), deadline, ec);
+    }
+    static bool left_parts() { return false; }
+};
+class RenewalRoundsToAQuorum : public testing::Test, public rounds_over<timed_quorum> {};
+
+// A round ends before a far master is connected, so it would never join.
+TEST_F(RenewalRoundsToAQuorum, keep_connecting_for_as_long_as_there_is_a_lease) {
+    auto& a = add("a", {.ttl = 3s});
+    run_until(10'200ms);
+    EXPECT_EQ(server.settlings.size(), 20U);
+    remove(a);
+    run_until(1min);
+    EXPECT_LT(server.settlings.back(), 14'000);
+}
+
 // ---- releases that may not have reached the server
 
 // A release may fail long after it has begun, so one look is not enough.

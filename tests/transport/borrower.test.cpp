@@ -79,6 +79,15 @@ TEST_F(Borrower, the_release_of_an_attempt_that_has_timed_out_follows_it_over_th
     EXPECT_EQ(lock.receive(in(5s), ec), reply::integer(1)) << "the answer comes over the next connection";
 }
 
+TEST_F(Borrower, a_release_is_sent_once_if_the_attempt_was_given_up_before_its_time_out) {
+    constexpr std::array<std::string_view, 2> release{"DEL", "k"};
+    lock.execute(ping, in(5s), ec);
+    answer_only_logins();
+    lock.execute(take, in(100ms), ec);
+    lock.entrust(release, in(100ms), ec);
+    EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "k"}), 1);
+}
+
 TEST_F(Borrower, an_attempt_does_not_keep_a_connection_on_which_an_older_command_is_overdue) {
     lock.execute(ping, in(5s), ec);
     answer_only_logins();
@@ -136,6 +145,26 @@ TEST_F(Borrower, every_release_brings_its_script_if_the_login_says_that_hashes_a
     EXPECT_EQ(std::ranges::count(there.heard, argv{release.begin(), release.end()}), 2);
 }
 
+TEST_F(BorrowerWithReleases, another_error_than_an_unknown_hash_is_the_answer) {
+    there.answer = [](const argv&) { return "-WRONGTYPE no lock\r\n"; };
+    release("a");
+    release("b");
+    for (int i = 0; i < 2; ++i) {
+        EXPECT_EQ(lock.receive(in(1s), ec), reply::error("WRONGTYPE no lock"));
+    }
+    EXPECT_EQ(heard(), "Ab");
+}
+
+TEST_F(BorrowerWithReleases, a_command_in_the_place_of_an_earlier_release_is_sent_as_it_is) {
+    release("a");
+    release("b");
+    expect_answers(2);
+    release("c");
+    there.heard.clear();
+    lock.send(ping, in(1s), ec);
+    EXPECT_EQ(there.heard, std::vector<argv>{{"PING"}});
+}
+
 TEST_F(BorrowerWithReleases, each_connection_gets_the_script) {
     release("a");
     release("b");
@@ -154,6 +183,12 @@ TEST_F(BorrowerWithReleases, all_bring_it_once_a_hash_was_refused) {
     release("c");
     release("d");
     EXPECT_EQ(heard(), "CD");
+    expect_answers(2);
+    lock.drop();
+    lock.execute(ping, in(1s), ec);
+    release("e");
+    release("f");
+    EXPECT_EQ(heard(), "EF") << "also after the next login";
 }
 
 TEST_F(Borrower, replies_come_in_the_order_of_the_commands) {
