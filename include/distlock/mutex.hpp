@@ -166,8 +166,8 @@ public:
     /// Unlocks the mutex. Does not wait for the server, and never throws. Does nothing if this thread does not own the mutex.
     void unlock() noexcept { distlock_unlock(made_); }
     /// The same, but waits for the server's answers: two round trips. Returns true if it confirms that we had the mutex until now and that it is
-    /// free. Returns false if the lease was lost, if it has tried in vain for 5 to 8 s (up to 20 s if a cluster or a server with TLS hangs), or if this thread has not locked the mutex. A loss
-    /// that this call finds is not reported to on_loss.
+    /// free. Returns false if the lease was lost, if it has tried in vain for 5 to 8 s (up to 20 s if a cluster or a server with TLS hangs), or if
+    /// this thread has not locked the mutex. A loss that this call finds is not reported to on_loss.
     bool release() noexcept { return distlock_release(made_) != 0; }
 
     /// Returns true if this thread owns the mutex and its lease is valid. No I/O.

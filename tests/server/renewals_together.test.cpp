@@ -43,8 +43,8 @@ struct brake : observer {
     std::atomic<bool> may_go_on{false};
 };
 
-/// Takes many locks, and returns whether the proxy sees the renewals of all of them behind the first with a script's text, which it holds back. The watchdog is stopped until
-/// all are due. Otherwise they would fall into several batches on a busy machine.
+/// Takes many locks, and returns whether the proxy sees the renewals of all of them behind the first with a script's text, which it holds back. The
+/// watchdog is stopped until all are due. Otherwise they would fall into several batches on a busy machine.
 template <class Lock, class To>
 bool renews_together(To& to, fault_proxy& way, const redis_server& behind) {
     brake stopped;

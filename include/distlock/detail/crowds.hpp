@@ -19,7 +19,8 @@ namespace distlock::detail {
 
 /// The threads of one process that wait for locks at a server. Of those that wait for the same key, only one asks the server. When it
 /// leaves, the thread that has waited longest takes over; or, if it has run out of time, one that has not. If two in a row were stopped,
-/// the newest takes over: in a backlog of waits that are stopped after some time, the oldest is always about to be stopped too. Then it is the oldest's turn again, because that one may never be stopped.
+/// the newest takes over: in a backlog of waits that are stopped after some time, the oldest is always about to be stopped too.
+/// Then it is the oldest's turn again, because that one may never be stopped.
 template <threading_clock Clock>
 class crowds {
 public:
