@@ -88,6 +88,27 @@ TEST_F(Borrower, a_release_is_sent_once_if_the_attempt_was_given_up_before_its_t
     EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "k"}), 1);
 }
 
+TEST_F(Borrower, the_release_of_a_lock_that_was_granted_is_sent_once_over_an_overdue_connection) {
+    constexpr std::array<std::string_view, 2> release{"DEL", "k"};
+    lock.execute(take, in(5s), ec);
+    answer_only_logins();
+    transport{access}.send(ping, in(5s), ec);
+    waiting_clock::time += 1s;
+    lock.entrust(release, {}, ec);
+    EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+
+    there.heard.clear();
+    there.answer = [](const argv&) { return ":1\r\n"; };
+    lock.execute(ping, in(5s), ec);
+    EXPECT_EQ(there.heard, (std::vector<argv>{{"DEL", "k"}, {"PING"}})) << "and once over the next";
+}
+
+TEST_F(Borrower, a_command_that_is_given_up_before_there_is_a_connection_is_never_sent) {
+    lock.give_up(lock.ask(take));
+    lock.execute(ping, in(1s), ec);
+    EXPECT_EQ(there.heard, std::vector<argv>{{"PING"}});
+}
+
 TEST_F(Borrower, an_attempt_does_not_keep_a_connection_on_which_an_older_command_is_overdue) {
     lock.execute(ping, in(5s), ec);
     answer_only_logins();

@@ -141,6 +141,26 @@ TEST_F(Conversation, stays_ready_if_a_release_is_refused_because_of_its_key) {
     EXPECT_EQ(with->ready({}), readiness::now);
 }
 
+TEST_F(Conversation, does_not_log_in_again_if_a_new_connection_lacks_a_password) {
+    there.answer = [](const argv&) { return "-NOAUTH Authentication required.\r\n"; };
+    const auto asked = ask({"PING"});
+    ASSERT_TRUE(wait(asked));
+    EXPECT_EQ(asked->answer, reply::error("NOAUTH Authentication required."));
+    EXPECT_TRUE(with->is_open());
+}
+
+TEST_F(Conversation, stays_with_a_server_whose_answer_only_reads_like_an_error) {
+    open();
+    waiting_clock::time += 1s;
+    for (const std::string text : {"NOAUTH no", "READONLY no"}) {
+        there.answer = [&](const argv&) { return "+" + text + "\r\n"; };
+        const auto asked = ask({"GET", "k"});
+        ASSERT_TRUE(wait(asked));
+        EXPECT_EQ(asked->answer, reply::status(text));
+        EXPECT_TRUE(with->is_open());
+    }
+}
+
 TEST_F(Conversation, logs_in_again_after_its_login_has_expired) {
     open();
     there.answer = [&](const argv& words) {
@@ -651,6 +671,27 @@ TEST_F(Conversation, a_slow_link_is_not_given_up_while_it_takes_data_and_brings_
     EXPECT_TRUE(with->finish(in(1min)));
     EXPECT_EQ(last->answer, reply::status("OK"));
     EXPECT_EQ(there.streams, 1);
+}
+
+TEST_F(Conversation, gives_a_link_up_one_time_out_after_it_has_taken_its_last_octet) {
+    open();
+    there.most_per_send = 1;
+    ask({"GET", "a"}, false, 600ms);
+    there.send_error = ETIMEDOUT;
+    with->go_on();
+    const auto sent = waiting_clock::now();
+    ask({"GET", "b"});
+    EXPECT_EQ(waiting_clock::now() - sent, 1s);
+}
+
+TEST_F(Conversation, a_release_that_has_freed_the_lock_during_the_login_is_not_sent_again) {
+    there.answer = [](const argv&) { return ":1\r\n"; };
+    there.is_silent = true;
+    const auto release = ask_to_release();
+    ASSERT_TRUE(with->wait_until_sent(*release, bell, in(5s)));
+    there.is_silent = false;
+    ASSERT_TRUE(wait(release));
+    EXPECT_EQ(there.heard.size(), 1U);
 }
 
 TEST_F(Conversation, a_release_that_came_too_early_twice_is_not_sent_a_third_time) {
