@@ -96,9 +96,7 @@ TEST_F(MasterCheck, asks_other_sentinels_before_it_follows_a_false_alarm_again) 
     for (const bool others_agree : {false, false, true}) {
         answer_of_others = others_agree ? answer : answer_of_others;
         after(499ms);
-        EXPECT_EQ(after(1ms), "ask and wait;");
-        EXPECT_FALSE(has_moved);
-        EXPECT_EQ(after(0ms), "ask others and wait;");
+        EXPECT_EQ(after(1ms), "ask and wait;ask others and wait;") << "before the command goes to the old master";
         EXPECT_EQ(has_moved, others_agree);
     }
 }

@@ -272,6 +272,24 @@ TEST_P(DistantSentinels, the_next_master_hears_of_a_release_that_the_old_one_has
     EXPECT_TRUE(at[new_master].has_heard(release));
 }
 
+TEST_P(DistantSentinels, a_release_after_a_pause_goes_to_the_next_master_at_once) {
+    for (auto& each : sentinels) {
+        each.round_trip /= 30;
+    }
+    connect();
+    for (const auto master : {old_master, new_master}) {
+        at[master].answer = [usual = at[master].answer](const resp::argv& words) {
+            return words[0] == "EVAL" ? ":1\r\n" : words[0] == "SET" ? "+OK\r\n" : usual(words);
+        };
+    }
+    redis_lock<connection_type, retry::backoff, one_thread_clock> held{redis, "k"};
+    held.lock();
+    name(new_master, sentinels);
+    waiting_clock::time += 2s;
+    EXPECT_EQ(held.release(), release_outcome::released);
+    EXPECT_EQ(at[old_master].heard.back()[0], "SET");
+}
+
 TEST_P(DistantSentinels, a_watchdog_brings_releases_to_the_next_master_without_another_command) {
     connect();
     std::error_code ec;

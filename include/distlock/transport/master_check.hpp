@@ -48,10 +48,9 @@ public:
         if (until > now && now - std::exchange(used_at_, now) >= interval) {
             doubt_until_ = now + longest;
         }
-        if (pending_ && go_on(guard, until)) {
-            return true;
-        }
-        return !pending_ && go_on(guard, until); // that answer may be so old that the next check is due
+        return (pending_ && go_on(guard, until)) ||
+               (!pending_ && go_on(guard, until)) || // that answer may be so old that the next check is due
+               (!pending_ && asks_others_ && go_on(guard, until));
     }
 
 private:
