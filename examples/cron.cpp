@@ -9,9 +9,12 @@
 #include <distlock/pool.hpp>
 
 #include <chrono>
+#include <csignal>
 #include <cstdlib>
 #include <iostream>
 #include <string>
+
+#include <sys/wait.h>
 
 int main(int argc, char** argv) try {
     if (argc != 4) {
@@ -27,9 +30,11 @@ int main(int argc, char** argv) try {
         redis,
         "cron:" + command,
         {.ttl = period, .min_hold = period, .watchdog = &watchdog, .give_up_after = distlock::unlimited}};
-    for (;;) { // until the program is ended
-        distlock::while_held(turn, {}, [&](const std::stop_token&) { std::system(command.c_str()); });
+    int status = 0;
+    while (!WIFSIGNALED(status) || WTERMSIG(status) != SIGINT) { // during system(), Ctrl-C ends only the command
+        distlock::while_held(turn, {}, [&](const std::stop_token&) { status = std::system(command.c_str()); });
     }
+    return 128 + SIGINT;
 } catch (const std::exception& trouble) {
     std::cerr << trouble.what() << '\n';
     return 1;

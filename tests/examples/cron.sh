@@ -11,3 +11,7 @@ ran() { [[ -e $folder/runs && $(wc -l <"$folder/runs") -ge 4 ]]; }
 eventually ran
 runs=$(wc -l <"$folder/runs")
 ((runs <= SECONDS - begun + 2)) || fail "$runs runs in $((SECONDS - begun)) s"
+
+# Ctrl-C reaches only the command while that runs.
+run timeout 20 env --default-signal=INT "$1" "unix://$folder/socket" 1 'kill -INT $$'
+expect 'after Ctrl-C' "$code" 130
