@@ -22,7 +22,7 @@
 #include "distlock/asio/work.hpp"
 #include "distlock/clock.hpp"
 #include "distlock/cluster.hpp"
-#include "distlock/detail/several_keys.hpp"
+#include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/renewer.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
@@ -86,6 +86,11 @@ public:
                     hiredis_options options = detail::defaults<hiredis_options>()) requires
         std::constructible_from<Conn, std::string_view, hiredis_options>
         : server_{make(where, url, std::move(options))} {}
+    /// Sentinels also need the master's name, and a cluster needs an asio_cluster_pool.
+    template <class Where>
+    basic_asio_pool(Where&&, detail::several_urls,
+                    hiredis_options = {}) requires std::constructible_from<Conn, std::string_view, hiredis_options>
+    = delete;
     /// The same for the master that sentinels name: see sentinel_connection.
     template <class Where>
     basic_asio_pool(Where&& where, const std::vector<std::string>& sentinels, std::string master,
@@ -171,9 +176,14 @@ public:
         : its_{make(over, false, std::move(options), std::move(keys))} {}
     /// @}
     /// Only a multi_lock takes several keys.
-    basic_asio_lock(basic_asio_pool<connection>&, detail::use_a_multi_lock_for_several_keys,
+    /// @{
+    basic_asio_lock(basic_asio_pool<connection>&, detail::several_keys, std::int64_t, lock_options = {}) requires
+        std::constructible_from<Lock, connection&, std::string, std::int64_t, lock_options>
+    = delete;
+    basic_asio_lock(basic_asio_pool<connection>&, detail::several_keys,
                     lock_options = {}) requires std::constructible_from<Lock, connection&, std::string, lock_options>
     = delete;
+    /// @}
     basic_asio_lock(const basic_asio_lock&) = delete;
     basic_asio_lock& operator=(const basic_asio_lock&) = delete;
     /// Releases the lock if it is held. Does not wait.

@@ -4,6 +4,7 @@
 /// A mutex for programs in C++11 or later. Link distlock::mutex, or compile mutex.cpp, which is beside this file, as
 /// C++20 and link hiredis.
 
+#include "distlock/detail/two_literals.hpp"
 #include "distlock/error.hpp"
 #include "distlock/outcome.hpp"
 
@@ -138,6 +139,8 @@ public:
         distlock_failure why;
         made_ = server::checked(distlock_make(from.made_, key.data(), key.size(), &plain, &why), why);
     }
+    /// A mutex has one key.
+    mutex(const server&, detail::several_keys, mutex_options = mutex_options{}) = delete;
     mutex(const mutex&) = delete;
     mutex& operator=(const mutex&) = delete;
     /// Unlocks the mutex if this thread owns it. If another thread owns it, the key is free after the ttl. No thread

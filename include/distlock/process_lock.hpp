@@ -5,6 +5,7 @@
 #include "distlock/detail/limits.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/no_connection.hpp"
+#include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/lockable.hpp"
 #include "distlock/engine/outages.hpp"
 #include "distlock/engine/turn.hpp"
@@ -88,6 +89,11 @@ public:
         : own_{std::in_place, conn, std::move(name), std::move(options)}
         , lock_{*own_}
         , options_{in_bounds(passes)} {}
+    /// For several keys, share an existing multi_lock.
+    template <class Conn>
+        requires std::constructible_from<Lock, Conn&, std::string, lock_options>
+        process_lock(Conn&, detail::several_keys, lock_options = {}, pass_options = {})
+    = delete;
 
     /// Gives a readable compile error if, for example, a URL is passed instead of a connection.
     template <detail::not_a_connection Other>

@@ -4,7 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
 #include "distlock/detail/no_connection.hpp"
-#include "distlock/detail/several_keys.hpp"
+#include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/acquirer.hpp"
 #include "distlock/engine/basic_lock.hpp"
 #include "distlock/engine/lockable.hpp"
@@ -44,7 +44,7 @@ public:
     read_write_lock(Conn& conn, std::string key, lock_options options = {})
         : base{conn, protocol::queued{key, options, protocol::queued::alone}, std::move(key), std::move(options)} {}
     /// Only a multi_lock takes several keys.
-    read_write_lock(Conn&, detail::use_a_multi_lock_for_several_keys, lock_options = {}) = delete;
+    read_write_lock(Conn&, detail::several_keys, lock_options = {}) = delete;
 
     /// As lock(), for a reader. Takes nothing, a std::stop_token, a std::error_code&, or both.
     template <class... Arguments>

@@ -4,6 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/no_connection.hpp"
+#include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/lockable.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
@@ -58,6 +59,11 @@ public:
     explicit recursive_lock(Conn& conn, std::string name, lock_options options = {}, More... more)
         : own_{std::in_place, conn, std::move(name), std::move(options), std::move(more)...}
         , lock_{*own_} {}
+    /// For several keys, wrap an existing multi_lock.
+    template <class Conn, class... More>
+        requires std::constructible_from<Lock, Conn&, std::string, lock_options, More...>
+        recursive_lock(Conn&, detail::several_keys, lock_options = {}, More...)
+    = delete;
 
     /// Gives a readable compile error if, for example, a URL is passed instead of a connection.
     template <detail::not_a_connection Other>

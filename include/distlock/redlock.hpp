@@ -3,7 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
-#include "distlock/detail/several_keys.hpp"
+#include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/basic_lock.hpp"
 #include "distlock/engine/election.hpp"
 #include "distlock/lock_options.hpp"
@@ -44,8 +44,7 @@ public:
     redlock(quorum<Conn, Clock>& masters, std::string key, lock_options options = {}, Retry retry = usual_pace())
         : base{masters, std::move(key), std::move(options), std::move(retry)} {}
     /// Only a multi_lock takes several keys.
-    redlock(quorum<Conn, Clock>&, detail::use_a_multi_lock_for_several_keys, lock_options = {},
-            Retry = usual_pace()) = delete;
+    redlock(quorum<Conn, Clock>&, detail::several_keys, lock_options = {}, Retry = usual_pace()) = delete;
 
     /// Returns the default retry policy. Masters do not wake waiters, so these ask every few milliseconds. With any policy, a waiter
     /// who is not next may pause for longer, up to 0.75 s, so that a crowd does not overload the masters.

@@ -4,7 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
 #include "distlock/detail/no_connection.hpp"
-#include "distlock/detail/several_keys.hpp"
+#include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/acquirer.hpp"
 #include "distlock/engine/basic_lock.hpp"
 #include "distlock/engine/queue.hpp"
@@ -39,7 +39,7 @@ public:
     semaphore(Conn& conn, std::string key, std::int64_t permits, lock_options options = {})
         : base{conn, protocol::queued{key, options, permits}, std::move(key), std::move(options)} {}
     /// Only a multi_lock takes several keys.
-    semaphore(Conn&, detail::use_a_multi_lock_for_several_keys, std::int64_t, lock_options = {}) = delete;
+    semaphore(Conn&, detail::several_keys, std::int64_t, lock_options = {}) = delete;
 };
 
 /// Gives a readable compile error if, for example, a URL is passed instead of a connection.

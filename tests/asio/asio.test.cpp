@@ -115,6 +115,18 @@ protected:
     asio_pool redis{io, server().url_unix()};
 };
 
+// As one string, the two would span whatever lies between them in memory.
+template <class Made, class First, class... More>
+constexpr bool takes_two_literals = requires(First& first, More... more) {
+    Made(first, {"a", "bc"}, more...);
+};
+static_assert(takes_two_literals<asio_multi_lock, asio_pool>);
+static_assert(!takes_two_literals<asio_lock, asio_pool>);
+static_assert(!takes_two_literals<asio_semaphore, asio_pool, int>);
+static_assert(takes_two_literals<asio_cluster_pool, asio_pool::executor_type>);
+static_assert(takes_two_literals<asio_pool, asio_pool::executor_type, std::string>);
+static_assert(!takes_two_literals<asio_pool, asio_pool::executor_type>);
+
 TEST_F(asio_test, LocksWithCoroutines) {
     const auto begun = lease_clock::now();
     run([&]() -> task {
