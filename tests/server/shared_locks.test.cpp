@@ -147,6 +147,65 @@ TEST_F(SharedLocks, leave_no_key_for_ever_where_its_time_cannot_be_set) {
     ask({"ACL", "DELUSER", "guest"});
 }
 
+/// A user who has all rights at first.
+class SharedLocksOfAGuest : public SharedLocks {
+protected:
+    SharedLocksOfAGuest() { change_rights("+@all"); }
+    void change_rights(const std::string& rule) { ask({"ACL", "SETUSER", "visitor", "on", ">pw", "~*", rule}); }
+
+    hiredis_connection guest{server().url_unix(), {.user = "visitor", .password = "pw"}};
+    read_write_lock<hiredis_connection> reader{guest, "k", ten_seconds};
+    std::error_code ec;
+};
+
+TEST_F(SharedLocksOfAGuest, a_refused_extension_shortens_no_lease) {
+    read_write_lock other{redis, "k", {.ttl = 1h}};
+    other.lock_shared();
+    reader.lock_shared();
+    const auto ends = ask({"ZSCORE", "k", std::string{reader.token()}}).text();
+    for (const std::string right : {"pexpireat", "zadd"}) {
+        change_rights("-" + right);
+        EXPECT_FALSE(reader.extend(5s, ec));
+        EXPECT_EQ(ec, errc::refused);
+        EXPECT_GT(number({"PTTL", "k"}), 3'000'000) << right;
+        EXPECT_EQ(ask({"ZSCORE", "k", std::string{reader.token()}}).text(), ends) << right;
+        change_rights("+" + right);
+    }
+}
+
+TEST_F(SharedLocksOfAGuest, a_called_reader_that_has_lost_a_right_leaves_no_key_for_ever) {
+    const std::string token(32, 'a');
+    ask({"SET", "k", token, "PX", "60000"}); // as the release of a writer hands the lock over
+    change_rights("-zrange");
+    protocol::command question;
+    question.call(protocol::line_script, {"k", "waiting", "asked"});
+    question.add("ask").add(token).add(10'000).add(1'000'000'000).add(-1).add(50).send_whole_text();
+    EXPECT_TRUE(guest.execute(question.argv(), lease_clock::now() + 1min, ec).is_error());
+    EXPECT_NE(number({"PTTL", "k"}), -1);
+}
+
+TEST_F(SharedLocksOfAGuest, an_extension_or_a_release_without_zrange_is_refused) {
+    reader.lock_shared();
+    change_rights("-zrange");
+    EXPECT_FALSE(reader.extend(ec));
+    EXPECT_EQ(reader.lost(), loss_reason::none);
+    EXPECT_EQ(reader.release(ec), release_outcome::unknown);
+    EXPECT_EQ(ec, errc::refused);
+    change_rights("+zrange");
+    reader.release();
+    EXPECT_EQ(number({"EXISTS", "k"}), 0);
+}
+
+TEST_F(SharedLocksOfAGuest, a_release_without_pexpire_wakes_nobody_for_ever) {
+    multi_lock both{guest, {"a", "b"}, ten_seconds};
+    both.lock();
+    ask({"ZADD", "a:distlock.waiting{a}", "1", "dead"});
+    ask({"HSET", "a:distlock.asked{a}", "dead", "99999999999999 1 50"});
+    change_rights("-pexpire");
+    both.release();
+    EXPECT_EQ(number({"EXISTS", "a:distlock.waiting{a}.dead"}), 0);
+}
+
 TEST_F(SharedLocks, keep_to_their_min_hold_on_a_server_that_has_forgotten_the_script) {
     const lock_options lasting{.ttl = 1min, .min_hold = 30s};
     const auto leave = [&](auto lock) {

@@ -45,6 +45,7 @@ local function look_at(i)
     -- Our zsets hold tokens with times in ms, and expire. Any other key belongs to another program: leave it alone, and fail with the error of
     -- GET. A release goes on, because it may have more locks to free.
     local first = pcall_('zrange', lock, 0, 0, 'withscores')
+    if op ~= 'ask' and first.err and not first.err:find('WRONGTYPE') then call('zrange', lock, 0, 0) end
     local one = (first[1] or ''):gsub('^released%.', '') .. '|'
     if one:find(any_token .. '|') ~= 1 or tonumber(first[2]) < now / 2 or call('pttl', lock) < 0 then
       return op == 'release' and held.err:find('WRONGTYPE') or call('get', lock)
@@ -66,6 +67,7 @@ local function hold(who, together, ttl)
   if holders == 0 then call('pexpireat', lock, now + ttl) end
   if op == 'ask' and who == token then
     call('pexpireat', waiting, now + 2500)
+    call('zrange', waiting, 0, 0)
     call('zrem', waiting, '')
     call('zscore', waiting, '')
     call('zremrangebyscore', waiting, 1, 0)
@@ -96,6 +98,7 @@ end
 -- next. Returns false if the server refuses such keys.
 local function ring(who, pause)
   local bell = waiting .. '.' .. who
+  if type(pcall_('pexpire', bell, pause + 1000)) == 'table' then return false end -- the list would stay for ever
   pcall_('rpush', bell, pause)
   return pcall_('pexpire', bell, pause + 1000) == 1
 end
@@ -178,8 +181,9 @@ if op ~= 'ask' then
   end
   for i = 1, #KEYS, step do
     lock = KEYS[i]
-    -- (A server without memory allows the other writes only after this one.)
-    call('pexpire', lock, ms)
+    -- A server without memory allows the other writes only after this one. It must not shorten the key: if a later command is forbidden, the
+    -- script is not rolled back, and the key would end before its holders expect it.
+    if holders < alone then trim() else call('pexpire', lock, math.max(ms, call('pttl', lock))) end
     hold(token, holders == alone and 1 or 2, ms)
   end
   if holders < alone then return op == 'extend' and 1 or {ms, 0} end
@@ -286,6 +290,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "86b816c338ffd4a02afbcc5bee492542eafccf55"};
+inline constexpr script line_script{line_text.text(), "9490064405482727f362719757ccae9a9457ceac"};
 
 } // namespace distlock::protocol
