@@ -459,6 +459,39 @@ TEST_F(asio_test, CanBeUsedAgainBeforeTheHandlerOfACancelledOperationHasRun) {
     EXPECT_TRUE(has("k"));
 }
 
+TEST_F(asio_test, CancelsAnOperationThatHasTakenOverTheSlotOfACancelledOne) {
+    asio_lock owner{redis, "k"};
+    asio_lock waiter{redis, "k"};
+    std::vector<std::error_code> results;
+    const auto wait = [&] {
+        waiter.async_lock(
+            asio::bind_cancellation_slot(cancellation.slot(), callback{[&](auto ec) { results.push_back(ec); }}));
+    };
+    run([&]() -> task {
+        co_await owner.async_lock();
+        wait();
+        cancel();
+        wait();
+        co_await until([&] { return !results.empty(); });
+        cancel();
+        owner.unlock();
+    });
+    EXPECT_EQ(results, std::vector(2, aborted));
+}
+
+// A program may destroy the signal together with the lock, so the end of an operation must not touch it.
+TEST_F(asio_test, LeavesItsSlotAloneAndIgnoresItOnceTheHandlerHasRun) {
+    asio_lock lock{redis, "k"};
+    lock.async_lock(cancellable([&](std::error_code) {
+        EXPECT_TRUE(cancellation.slot().has_handler());
+        cancel();
+    }));
+    run();
+    run_late();
+    run();
+    EXPECT_TRUE(lock.owns_lock());
+}
+
 TEST_F(asio_test, KeepsANewerLockWhenAnOlderOperationIsCancelled) {
     asio_lock lock{redis, "k"};
     lock.async_lock(cancellable());

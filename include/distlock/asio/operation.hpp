@@ -89,13 +89,15 @@ public:
         , handler_{std::move(handler)} {}
 
     /// From now on the program can cancel the operation. Has to be called in the program's thread.
+    ///
+    /// Like Asio's own operations, this one never clears the slot: by its end the signal may be gone, or may belong to a newer operation.
     void hear_cancellations() {
         if (auto slot = net::get_associated_cancellation_slot(*handler_); slot.is_connected()) {
-            slot.assign([which = this->weak_from_this(), on = this->on_](net::cancellation_type type) {
+            slot.assign([which = this->weak_from_this()](net::cancellation_type type) {
                 const auto found = std::static_pointer_cast<handled_operation>(which.lock());
-                if (type != net::cancellation_type::none && found) {
+                if (type != net::cancellation_type::none && found && !found->has_told_) {
                     found->is_unwanted_ = true;
-                    on->start([found] { // before all that the program starts from now on
+                    found->on_->start([found] { // before all that the program starts from now on
                         found->cancel();
                         if (found->undo) {
                             std::exchange(found->undo, nullptr)();
@@ -116,9 +118,7 @@ private:
         const auto where = work_.get_executor();
         net::post(where, [=, self = std::static_pointer_cast<handled_operation>(this->shared_from_this()),
                           before = std::move(before), handler = std::move(handler), work = std::move(work_)]() mutable {
-            if (auto slot = net::get_associated_cancellation_slot(handler); slot.is_connected()) {
-                slot.clear();
-            }
+            self->has_told_ = true;
             const bool is_kept = !before || std::exchange(before, nullptr)(self->is_unwanted_);
             work.reset();
             if (!is_kept || ec == errc::cancelled) {
@@ -131,6 +131,7 @@ private:
 
     net::executor_work_guard<executor> work_;
     std::optional<Handler> handler_;
+    std::atomic<bool> has_told_{false}; // the handler runs or has run, so it is too late to cancel
 };
 
 } // namespace distlock::detail
