@@ -40,8 +40,9 @@ has started get TERM before the lease is over (when a quarter of the ttl is left
 after half of that time. The same happens when with_lock is killed, when it stays suspended (Ctrl-Z)
 for so long, and within about a third of the ttl when somebody deletes the lock.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
-ended the command, that is ended too. with_lock runs as two processes: if both get KILL, nobody is
-left to end what the command has started. Nor can it end another user's processes: write
+ended the command, that is ended too. with_lock runs as two processes: if both get KILL or STOP, nobody
+is left to end what the command has started. If the second gets KILL, the first kills all its children,
+also those that it has inherited by "exec with_lock". It cannot end another user's processes: write
 "sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
 
 If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt

@@ -68,6 +68,7 @@ void supervisor::tell(const message& news) const {
 }
 
 bool supervisor::ends_within(std::chrono::milliseconds time) const {
+    kill(process_, SIGCONT); // while it is suspended, it could not end the command
     pollfd end{socket_, POLLIN, 0};
     return poll(&end, 1, static_cast<int>(time.count())) > 0;
 }

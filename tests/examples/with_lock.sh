@@ -273,7 +273,11 @@ deleted | taken | outage)
     }
     start_server
     case $2 in
-    deleted) lose 'the lock is gone from the server' 9 cli del job ;;
+    deleted)
+        lose 'the lock is gone from the server' 9 cli del job
+        suspend_supervisor_and_delete() { kill -STOP "$(<"$folder/supervisor")" && cli del job; }
+        lose 'the lock is gone from the server' 9 suspend_supervisor_and_delete
+        ;;
     taken) lose 'somebody else has the lock' 9 cli set job "somebody's" ;;
     outage)
         lose 'the lock could not be renewed in time' 3 kill -STOP "$server"
