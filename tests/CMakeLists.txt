@@ -199,6 +199,12 @@ add_test(NAME compile.older_standards
                  -P ${CMAKE_CURRENT_SOURCE_DIR}/compile/older_standards.cmake)
 set_tests_properties(compile.older_standards PROPERTIES LABELS compile TIMEOUT 300)
 
+# Qt defines these words as macros.
+add_test(NAME compile.beside_qt
+         COMMAND ${CMAKE_CXX_COMPILER} -std=c++20 -fsyntax-only -I ${PROJECT_SOURCE_DIR}/include -D slots= -D signals=public -D emit=
+                 -include distlock/cluster.hpp -include distlock/sentinel.hpp -x c++ ${PROJECT_SOURCE_DIR}/include/distlock/compiled.cpp)
+set_tests_properties(compile.beside_qt PROPERTIES LABELS compile TIMEOUT 300)
+
 add_test(NAME layering COMMAND ${CMAKE_COMMAND} -D ROOT=${PROJECT_SOURCE_DIR}
                                -P ${CMAKE_CURRENT_SOURCE_DIR}/layering.cmake)
 add_test(NAME layering.refuses

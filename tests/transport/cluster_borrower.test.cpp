@@ -79,6 +79,18 @@ TEST_F(ClusterBorrower, a_stop_ends_the_search_for_the_slot_map) {
     lock.obey(nullptr);
 }
 
+TEST_F(ClusterBorrower, after_a_stop_it_still_waits_for_the_answer_of_a_far_node) {
+    ASSERT_TRUE(is_served());
+    servers[0].delay = 80ms;
+    lock.waiting().latest_answer = 80ms;
+    std::stop_source stop;
+    stop.request_stop();
+    const auto token = stop.get_token();
+    lock.obey(&token);
+    EXPECT_TRUE(is_served());
+    lock.obey(nullptr);
+}
+
 TEST_F(ClusterBorrower, a_release_does_not_wait_for_every_node_that_hangs) {
     hang(6);
     EXPECT_LE(test::time_taken_by([&] { lock.entrust(del, no_deadline, ec); }), 2500ms);

@@ -626,6 +626,7 @@ TEST_F(Conversation, does_not_interrupt_a_stream_that_is_not_connected_yet) {
 
 TEST_F(Conversation, has_its_last_unix_connection_closed_unless_the_server_did_that) {
     start_over({.path = "redis.sock"});
+    there.client_answers["INFO"] = test::resp::encode(reply::string("id=1 addr=redis.sock:0 laddr=redis.sock:0"));
     open();
     for (const bool server_closes : {true, false}) {
         there.is_silent = true;

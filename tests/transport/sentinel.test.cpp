@@ -228,6 +228,18 @@ TEST_P(DistantSentinels, a_command_without_time_does_not_end_the_doubt_after_a_p
     EXPECT_EQ(who_answers(), new_master);
 }
 
+TEST_P(DistantSentinels, a_command_that_can_be_stopped_waits_for_them_as_long_as_any_other) {
+    for (auto& each : sentinels) {
+        each.round_trip = 70ms;
+    }
+    connect();
+    name(new_master, sentinels);
+    waiting_clock::time += 2s;
+    lock.obey(&never);
+    EXPECT_EQ(who_answers(), new_master);
+    lock.obey(nullptr);
+}
+
 TEST_P(DistantSentinels, an_old_answer_does_not_put_off_the_next_check) {
     connect();
     silence(true);

@@ -98,6 +98,12 @@ TEST_F(Session, ends_its_last_connection_if_that_was_left_behind) {
     EXPECT_EQ(login(to).size(), 2U) << "once is enough";
 }
 
+TEST_F(Session, allows_more_time_for_tls_after_a_handshake_that_was_too_slow) {
+    const session to{{}, {.tls = std::make_shared<test::fake_source>(there)}, nullptr};
+    EXPECT_EQ(to.patience(1h, 1s, true), 2s);
+    EXPECT_EQ(to.patience(1h, 1s, false), 1s);
+}
+
 TEST_F(Session, ends_an_old_connection_even_if_the_next_one_breaks_during_its_login) {
     session to{{}, {}, nullptr};
     login(to);
@@ -222,14 +228,17 @@ TEST_F(Session, a_login_forgets_what_the_last_one_found_out) {
 }
 
 TEST_F(Session, only_takes_the_end_of_a_unix_connection_for_proof_that_the_server_has_closed_it) {
-    for (const auto& [path, has_ended, kills] :
-         {std::tuple{"", true, true}, {"redis.sock", false, true}, {"redis.sock", true, false}}) {
+    for (const auto& [path, seen_as, has_ended, kills] : {std::tuple{"", "127.0.0.1:50", true, true},
+                                                          {"redis.sock", "redis.sock:0", false, true},
+                                                          {"redis.sock", "redis.sock:0", true, false},
+                                                          {"redis.sock", "[redis.sock:0]:0", true, false}, // Valkey 9
+                                                          {"proxy.sock", "127.0.0.1:50", true, true}}) {
         session to{{.path = path}, {}, nullptr};
         login(to);
-        hear(to, self);
+        hear(to, reply::string(std::string{"id=3 addr="} + seen_as + " laddr=a:1"));
         to.leave_behind(has_ended);
         EXPECT_FALSE(to.self().is_known());
-        EXPECT_EQ(login(to)[1][1] == "KILL", kills) << path << ' ' << has_ended;
+        EXPECT_EQ(login(to)[1][1] == "KILL", kills) << seen_as << ' ' << has_ended;
     }
 }
 

@@ -8,6 +8,7 @@
 
 #include <array>
 #include <chrono>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <thread>
@@ -57,6 +58,12 @@ TEST_F(SocketStream, what_had_come_before_an_interrupt_can_be_received) {
     EXPECT_EQ(near.receive(buffer, limit, error), 5U);
     EXPECT_EQ(near.receive(buffer, limit, error), 0U);
     EXPECT_LT(lease_clock::now(), limit);
+}
+
+// A static one would be destroyed before the atexit() handlers that were registered earlier, and those may make connections.
+TEST(SocketStreams, the_default_source_belongs_to_its_users_alone) {
+    const std::weak_ptr<const stream_source> source = socket_streams::shared();
+    EXPECT_TRUE(source.expired());
 }
 
 } // namespace

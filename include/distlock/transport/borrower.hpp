@@ -150,7 +150,7 @@ public:
     handle ask(std::span<const std::string_view> argv, time_point until = {}) {
         auto asked = write(argv, command_timeout());
         // Sending to a full socket does not notice a stop. The wait for the reply does, and sends the rest.
-        common().ask(asked, stop().stop_possible() ? std::min(until, Clock::now() + shortest_exchange) : until);
+        common().ask(asked, until, stop().stop_possible() ? Clock::now() + shortest_exchange : until);
         return asked;
     }
     /// Returns false if the reply has not arrived by `until`. The command goes on all the same, until finish() or give_up().

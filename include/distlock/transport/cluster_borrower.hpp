@@ -217,14 +217,14 @@ private:
         return found;
     }
     server& at(const node& which) {
-        for (auto& [its, to] : servers_) {
-            if (its == &which) {
-                return *to;
-            }
+        auto found = std::ranges::find_if(servers_, [&](const auto& each) { return each.first == &which; });
+        if (found == servers_.end()) {
+            found = servers_.emplace(found, &which, std::make_unique<server>(which.to));
+            found->second->obey(stop_);
         }
-        auto made = std::make_unique<server>(which.to);
-        made->obey(stop_);
-        return *servers_.emplace_back(&which, std::move(made)).second;
+        auto& to = *found->second;
+        to.waiting().latest_answer = nodes_->waiting.latest_answer.load(); // locks note it for the whole cluster
+        return to;
     }
 
     /// Returns the slot of the command's keys, or that of the previous command if there are no keys; nullopt if the keys are in several slots.

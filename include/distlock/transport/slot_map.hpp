@@ -108,9 +108,9 @@ inline std::optional<node_address> listed_node_in(const reply& node, std::string
 
 /// Reads the reply to CLUSTER SLOTS: arrays of a first slot, a last slot, the master and its replicas, where a node is an array of a host, a port and
 /// more (https://redis.io/docs/latest/commands/cluster-slots/). Returns an empty vector if there is no master with slots in it.
-inline std::vector<slot_range> slot_ranges_in(const reply& slots, std::string_view asked) {
+inline std::vector<slot_range> slot_ranges_in(const reply& answer, std::string_view asked) {
     std::vector<slot_range> found;
-    for (const auto& range : slots.elements()) {
+    for (const auto& range : answer.elements()) {
         const auto& parts = range.elements();
         if (parts.size() < 3) {
             continue;

@@ -75,10 +75,7 @@ private:
 class socket_streams final : public stream_source {
 public:
     /// The default for connections whose options name no source.
-    static std::shared_ptr<const stream_source> shared() {
-        static const std::shared_ptr<const stream_source> all = std::make_shared<const socket_streams>();
-        return all;
-    }
+    static std::shared_ptr<const stream_source> shared() { return std::make_shared<const socket_streams>(); }
 
     std::unique_ptr<stream> make() const override { return std::make_unique<detail::socket_stream>(); }
     void wait_any(std::span<stream* const> which, time_point until) const override {
