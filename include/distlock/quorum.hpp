@@ -32,9 +32,9 @@ struct quorum_options {
     std::chrono::milliseconds patience = std::chrono::milliseconds{100};
 };
 
-/// Several independent masters that act as one server. A command goes to all of them at once, and the result is what a
-/// quorum (more than half of them) answers. One server is a quorum of one. A silent master delays only
-/// extensions, by the `patience`.
+/// Several independent masters, for a redlock; the other locks refuse them. A command goes to all of them at once, and the result is what a
+/// quorum (more than half of them) answers. One server is a quorum of one. A silent master delays extensions by the `patience`, and other
+/// commands by a few milliseconds.
 ///
 ///     distlock::quorum<distlock::hiredis_connection> masters{{"redis://a", "redis://b", "redis://c"}};
 ///     distlock::redlock lock{masters, "orders:42", {.ttl = 10s}};

@@ -2,9 +2,12 @@
 #include "engine/vocabulary.hpp"
 #include "support/in_a_fork.hpp"
 
+#include <atomic>
 #include <cstdint>
 #include <optional>
+#include <stop_token>
 #include <string>
+#include <thread>
 #include <vector>
 
 namespace distlock::test {
@@ -40,6 +43,37 @@ TEST_F(Fork, case_04_a_child_owns_nothing_and_sends_nothing) {
     });
     EXPECT_EQ(status, 0);
     EXPECT_TRUE(lock->owns_lock());
+    redis.expect(del(same_as(token))).answers(yes());
+}
+
+TEST_F(Fork, a_child_gets_stop_tokens_although_a_thread_of_the_parent_was_asking_for_one) {
+    scripted_pipeline other;
+    redis_lock<scripted_pipeline, retry::sleep> real{
+        other, "k", {.ttl = 1h}}; // the manual clock has a mutex of its own
+    std::string its;
+    other.expect(set(capture(its), "3600000"));
+    real.lock();
+    real.stop_token(); // later calls do not allocate, so the thread is never inside malloc()
+    std::atomic<bool> asks{false};
+    std::jthread worker{[&](const std::stop_token& done) {
+        while (!done.stop_requested()) {
+            asks = !real.stop_token().stop_requested();
+        }
+    }};
+    ASSERT_TRUE(eventually([&] { return asks.load(); }));
+    for (int i = 0; i < 30 && !HasFailure(); ++i) {
+        const auto child = ::fork();
+        if (child == 0) {
+            ::alarm(20);
+            real.stop_token();
+            other.expect(set(capture(its), "3600000"));
+            ::_exit(real.try_lock(ec) && real.stop_token().stop_possible() ? 0 : 1);
+        }
+        int status = -1;
+        ::waitpid(child, &status, 0);
+        EXPECT_EQ(status, 0);
+    }
+    other.expect({"EVAL", any(), "1", "k", same_as(its), any(), any()}).answers(yes());
     redis.expect(del(same_as(token))).answers(yes());
 }
 

@@ -226,11 +226,11 @@ TEST_F(BareLease, a_whole_lock_still_works_in_its_last_notice_and_leaves_no_key)
     EXPECT_EQ(owner.releases, 1) << "another notice could lock once more";
 }
 
-TEST_F(BareLease, owes_the_token_of_a_grant_that_the_watchdog_cannot_take) {
+TEST_F(BareLease, a_grant_whose_renewal_cannot_start_is_released_at_once) {
     watchdog.fails = true;
-    EXPECT_THROW(grant(*lease), std::system_error);
     redis.expect(del("t")).answers(yes());
-    EXPECT_TRUE(lease->pay_debts(manual_clock::now() + 1s));
+    EXPECT_THROW(grant(*lease), std::system_error);
+    EXPECT_EQ(redis.entrusted, 1);
 }
 
 // ---- adopting

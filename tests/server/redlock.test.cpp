@@ -13,6 +13,7 @@
 #include <distlock/process_lock.hpp>
 #include <distlock/redis_lock.hpp>
 #include <distlock/redlock.hpp>
+#include <distlock/semaphore.hpp>
 #include <distlock/watchdog.hpp>
 
 #include <gtest/gtest.h>
@@ -299,6 +300,43 @@ TEST(RedlockRejoining, a_master_rejoins_although_its_counter_is_of_another_type)
     servers.at(0).command({"RPUSH", "{r}:distlock.fence", "x"});
     ASSERT_TRUE(lock.extend());
     EXPECT_GT(servers.at(0).pttl("r"), 3'000'000);
+}
+
+// Each master would count the permits by itself, so three clients could have two permits.
+TEST(Quorum, is_refused_by_other_locks_than_a_redlock) {
+    fleet servers{1};
+    masters_of masters{servers.urls()};
+    try {
+        const semaphore permits{masters, "gpus", 2};
+        ADD_FAILURE() << "it was constructed";
+    } catch (const std::system_error& error) {
+        EXPECT_EQ(error.code(), errc::invalid_argument);
+        EXPECT_NE(std::string_view{error.what()}.find("use a redlock"), std::string_view::npos) << error.what();
+    }
+}
+
+TEST(RedlockAdoption, works_on_masters_that_are_out_of_memory) {
+    fleet servers{3};
+    masters_of masters{servers.urls(), patient_quorum};
+    redlock giver{masters, "r", {.fenced = true}};
+    redlock taker{masters, "r", {.fenced = true}};
+    giver.lock();
+    for (std::size_t i = 0; i < servers.size(); ++i) {
+        servers.at(i).command({"CONFIG", "SET", "maxmemory", "1"});
+    }
+    EXPECT_TRUE(taker.adopt(giver.detach()));
+}
+
+TEST(RedlockAdoption, that_comes_too_late_leaves_no_key_on_a_minority) {
+    fleet servers{3};
+    masters_of masters{servers.urls(), patient_quorum};
+    const std::string token(32, 'a');
+    servers.at(0).set("r", token, 10min);
+    redlock taker{masters, "r", {.ttl = 1h}};
+    taker.lock(); // so that all masters are connected
+    taker.release();
+    EXPECT_FALSE(taker.adopt(token));
+    EXPECT_TRUE(eventually([&] { return servers.at(0).pttl("r") == -2; }));
 }
 
 TEST(RedlockAdoption, does_not_spread_the_longest_time_of_one_master) {

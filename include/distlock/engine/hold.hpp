@@ -8,6 +8,7 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
+#include <memory>
 #include <mutex>
 #include <optional>
 #include <stop_token>
@@ -102,6 +103,11 @@ public:
 
     /// Ends the hold without a loss.
     void end() noexcept { active_ = false; }
+    /// The same in a forked child. A thread of the parent may have had the mutex during the fork.
+    void leave_to_parent() noexcept {
+        end();
+        std::construct_at(&stop_mutex_);
+    }
 
     /// Marks the hold as lost. Only the first call returns a stop source. The caller has to request a stop on it, which runs the user's
     /// callbacks.

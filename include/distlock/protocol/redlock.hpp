@@ -159,12 +159,13 @@ return held == ARGV[1] and 1 or -1)",
     // KEYS[1] the lock, KEYS[2] its fencing counter or the lock again, ARGV[1] our token, ARGV[2] the ttl in ms, ARGV[3] the fencing number or 0.
     // Returns 1: the lock is ours for at least the ttl, and the counter is not below the number; otherwise the same as release_script. The counter is
     // written only while the lock is ours, so that a delayed command cannot change it for the next owner. It lives as long as the exclusive
-    // lock's counter.
+    // lock's counter. A full server refuses SET only as a script's first write, so PEXPIRE comes first if the user may run it.
     static constexpr script confirm_script{R"(local held = redis.pcall('get', KEYS[1])
 if held == false then return 0 end
 if type(held) == 'table' then return held end
 if held ~= ARGV[1] then return -1 end
-redis.call('set', KEYS[1], ARGV[1], 'PX', math.max(redis.call('pttl', KEYS[1]), ARGV[2]))
+local ttl = math.max(redis.call('pttl', KEYS[1]), ARGV[2])
+if redis.pcall('pexpire', KEYS[1], ttl) ~= 1 then redis.call('set', KEYS[1], ARGV[1], 'PX', ttl) end
 local number = tonumber(ARGV[3])
 if number > 0 and (tonumber(redis.call('get', KEYS[2]) or 0) or 0) < number then
   local time = redis.call('time')
@@ -172,7 +173,7 @@ if number > 0 and (tonumber(redis.call('get', KEYS[2]) or 0) or 0) < number then
   redis.call('set', KEYS[2], ARGV[3], 'PX', ARGV[2] + 3600000 + ahead)
 end
 return 1)",
-                                           "156388a4a46e895112e1a288e2ed2e9eeae36b23"};
+                                           "071c4c5e0f555b83a68e95b150ffd786727fa256"};
 
     void confirm(command& out, std::string_view key, std::string_view token, milliseconds ttl,
                  std::uint64_t number) const {

@@ -65,7 +65,8 @@ const registered_mistakes all{
     {"a_writer_beside_readers", "shared_locks", {"holders, ours = call('zcard', lock)", "holders, ours = 0"}},
     {"extends_one_key",
      "shared_locks",
-     {"call('pexpire', lock, ms)\nhold(token, holders == alone and 1 or 2, ms)",
+     {"if holders < alone then trim() else call('pexpire', lock, math.max(ms, call('pttl', lock))) end\n"
+      "hold(token, holders == alone and 1 or 2, ms)",
       "if i == 1 then hold(token, holders == alone and 1 or 2, ms) end"}},
     // A quorum.
     {"granted_to_everybody",
@@ -74,8 +75,8 @@ const registered_mistakes all{
       "if is_kept or not redis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2])"}},
     {"confirmed_for_anybody",
      "redlock",
-     {"if held ~= ARGV[1] then return -1 end\nredis.call('set', KEYS[1], ARGV[1], 'PX', math",
-      "redis.call('set', KEYS[1], ARGV[1], 'PX', math"}},
+     {"if held ~= ARGV[1] then return -1 end\nlocal ttl = math",
+      "redis.call('set', KEYS[1], ARGV[1], 'PX', ARGV[2])\nlocal ttl = math"}},
     {"a_late_extension_shortens",
      "redlock",
      {"'pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), ARGV[2]))", "'pexpire', KEYS[1], ARGV[2])"}},
