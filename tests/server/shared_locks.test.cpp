@@ -196,14 +196,26 @@ TEST_F(SharedLocksOfAGuest, an_extension_or_a_release_without_zrange_is_refused)
     EXPECT_EQ(number({"EXISTS", "k"}), 0);
 }
 
-TEST_F(SharedLocksOfAGuest, a_release_without_pexpire_wakes_nobody_for_ever) {
+TEST_F(SharedLocksOfAGuest, a_release_without_pexpire_leaves_the_line_as_it_is) {
     multi_lock both{guest, {"a", "b"}, ten_seconds};
     both.lock();
     ask({"ZADD", "a:distlock.waiting{a}", "1", "dead"});
     ask({"HSET", "a:distlock.asked{a}", "dead", "99999999999999 1 50"});
     change_rights("-pexpire");
     both.release();
-    EXPECT_EQ(number({"EXISTS", "a:distlock.waiting{a}.dead"}), 0);
+    EXPECT_EQ(number({"EXISTS", "a:distlock.waiting{a}.dead"}), 0) << "it would stay for ever";
+    EXPECT_EQ(number({"ZCARD", "a:distlock.waiting{a}"}), 1);
+}
+
+TEST_F(SharedLocksOfAGuest, a_release_without_zrange_frees_the_keys_behind_one_that_readers_have_by_now) {
+    multi_lock both{guest, {"k", "l"}, ten_seconds};
+    both.lock();
+    ask({"DEL", "k"});
+    reader.lock_shared();
+    change_rights("-zrange");
+    both.release(ec);
+    EXPECT_EQ(number({"EXISTS", "l"}), 0);
+    change_rights("+zrange");
 }
 
 TEST_F(SharedLocks, keep_to_their_min_hold_on_a_server_that_has_forgotten_the_script) {

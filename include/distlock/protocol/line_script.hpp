@@ -43,9 +43,9 @@ local function look_at(i)
   holders, ours = held and alone or 0, held == token
   if type(held) == 'table' then
     -- Our zsets hold tokens with times in ms, and expire. Any other key belongs to another program: leave it alone, and fail with the error of
-    -- GET. A release goes on, because it may have more locks to free.
+    -- GET. A release goes on, because it may have more locks to free. But the holder of a single lock has to hear if ZRANGE is forbidden.
     local first = pcall_('zrange', lock, 0, 0, 'withscores')
-    if op ~= 'ask' and first.err and not first.err:find('WRONGTYPE') then call('zrange', lock, 0, 0) end
+    if op ~= 'ask' and #KEYS == step and first.err and not first.err:find('WRONGTYPE') then call('zrange', lock, 0, 0) end
     local one = (first[1] or ''):gsub('^released%.', '') .. '|'
     if one:find(any_token .. '|') ~= 1 or tonumber(first[2]) < now / 2 or call('pttl', lock) < 0 then
       return op == 'release' and held.err:find('WRONGTYPE') or call('get', lock)
@@ -110,6 +110,8 @@ local function admit()
   for _ = 1, 50 do
     local who, together, responds = waiter(0)
     if not who or holders >= together then return end
+    -- Without PEXPIRE we can wake nobody, so everybody keeps their place.
+    if who ~= token and type(pcall_('pexpire', waiting, 2500)) == 'table' then return end
     leave(who, true)
     if who == token or ring(who, 0) then
       hold(who, together, responds)
@@ -290,6 +292,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "9490064405482727f362719757ccae9a9457ceac"};
+inline constexpr script line_script{line_text.text(), "ca6d6dad4dd542a0a2ade7470680288852262b7b"};
 
 } // namespace distlock::protocol
