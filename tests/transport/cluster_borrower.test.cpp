@@ -79,7 +79,7 @@ TEST_F(ClusterBorrower, a_stop_ends_the_search_for_the_slot_map) {
     lock.obey(nullptr);
 }
 
-TEST_F(ClusterBorrower, after_a_stop_it_still_waits_for_the_answer_of_a_far_node) {
+TEST_F(ClusterBorrower, after_a_stop_it_still_waits_for_a_far_node_to_answer_an_attempt) {
     ASSERT_TRUE(is_served());
     servers[0].delay = 80ms;
     lock.waiting().latest_answer = 80ms;
@@ -87,7 +87,9 @@ TEST_F(ClusterBorrower, after_a_stop_it_still_waits_for_the_answer_of_a_far_node
     stop.request_stop();
     const auto token = stop.get_token();
     lock.obey(&token);
-    EXPECT_TRUE(is_served());
+    EXPECT_FALSE(is_served()) << "a watchdog must not wait: the slow answer may have come from another node";
+    lock.execute(std::array<std::string_view, 5>{"SET", "k", "token", "NX", "PX"}, no_deadline, ec);
+    EXPECT_FALSE(ec);
     lock.obey(nullptr);
 }
 

@@ -93,7 +93,7 @@ public:
         // The lock is taken meanwhile, and the server has just answered. So an extra connection gets less time than usual.
         constexpr std::chrono::milliseconds busy_machine{400};
         constexpr int round_trips_to_connect = 6; // with sentinels and TLS
-        const auto trip = waiting().latest_answer.load();
+        const auto trip = latest_answer();
         const auto now = Clock::now();
         auto extra =
             take_open({}, now + std::min(busy_machine + round_trips_to_connect * trip, (deadline - now) / 2), stop());
@@ -280,12 +280,15 @@ public:
 
     /// Sends ASKING in front of the next command, because the cluster is moving its slot to this server (ASK).
     void ask_before_next() noexcept { is_asking_ = true; }
+    /// Says how long an answer takes. In a cluster, locks note that for all nodes together.
+    void expect(lease_clock::duration answer) noexcept { expected_answer_ = answer; }
     /// See exchange.
     std::uint64_t next_stream() { return common().next_stream({}); }
     bool is_open() { return common().is_open(); }
 
 private:
     lease_clock::duration command_timeout() const noexcept { return of_->to.options().command_timeout; }
+    lease_clock::duration latest_answer() { return std::max(waiting().latest_answer.load(), expected_answer_); }
 
     /// The connections of this process. A forked child first forgets what belongs to its parent.
     connections<Clock>& here() {
@@ -382,7 +385,7 @@ private:
     }
     reply finish_over(conversation<Clock>& over, const handle& asked, time_point deadline, std::error_code& ec) {
         // Even after a stop, wait for as long as an answer usually takes: the caller wants to know that nothing is left on the server.
-        if (!wait(over, *asked, deadline, stop(), 2 * waiting().latest_answer.load())) {
+        if (!wait(over, *asked, deadline, stop(), 2 * latest_answer())) {
             over.give_up(*asked);
         }
         return take_answer(asked, ec);
@@ -449,6 +452,7 @@ private:
     bool is_asking_ = false;
     bool has_open_attempt_ = false; // the last command was an attempt to lock, and had no reply
     const std::stop_token* stop_ = nullptr;
+    lease_clock::duration expected_answer_{};
     typename conversation<Clock>::bell bell_ = std::make_shared<sleeper<Clock>>();
     std::vector<handle> posted_; // sent, but their replies have not been received
     std::vector<handle> spare_;  // to be used again

@@ -6,6 +6,7 @@
 #include "distlock/detail/per_process.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/server_errors.hpp"
+#include "distlock/protocol/takes_a_lock.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/borrower.hpp"
 #include "distlock/transport/cluster_nodes.hpp"
@@ -217,14 +218,14 @@ private:
         return found;
     }
     server& at(const node& which) {
-        auto found = std::ranges::find_if(servers_, [&](const auto& each) { return each.first == &which; });
-        if (found == servers_.end()) {
-            found = servers_.emplace(found, &which, std::make_unique<server>(which.to));
-            found->second->obey(stop_);
+        for (auto& [its, to] : servers_) {
+            if (its == &which) {
+                return *to;
+            }
         }
-        auto& to = *found->second;
-        to.waiting().latest_answer = nodes_->waiting.latest_answer.load(); // locks note it for the whole cluster
-        return to;
+        auto made = std::make_unique<server>(which.to);
+        made->obey(stop_);
+        return *servers_.emplace_back(&which, std::move(made)).second;
     }
 
     /// Returns the slot of the command's keys, or that of the previous command if there are no keys; nullopt if the keys are in several slots.
@@ -311,6 +312,10 @@ private:
             // If we have to connect first, use only half of the time: the node may be gone, and the next one needs the rest.
             const auto now = Clock::now();
             const bool is_short = i == 0 && deadline > now && !at(*to).is_open();
+            if (protocol::takes_a_lock(
+                    argv)) { // not for a watchdog, which one slow node would keep from noticing stops at all others
+                at(*to).expect(here().waiting.latest_answer);
+            }
             auto answer = operation(at(*to), is_short ? now + (deadline - now) / 2 : deadline);
             note(to, ec);
             if (ec) {
