@@ -87,6 +87,24 @@ TEST_F(MasterCheck, a_login_makes_earlier_questions_void) {
     EXPECT_TRUE(has_moved);
 }
 
+TEST_F(MasterCheck, needs_no_second_opinion_about_a_server_that_has_really_been_the_master) {
+    const endpoint first = to.server();
+    const endpoint second{.port = 7000};
+    const auto log_in_at = [&](const endpoint& master) {
+        to = session{master, {}, std::make_shared<test::fake_source>(there)};
+        check.note_login(clock::now());
+    };
+    const auto with_sentinels = to;
+    answer = {second};
+    after(500ms);
+    ASSERT_TRUE(has_moved);
+    log_in_at(second);
+    log_in_at(first); // the second one has crashed
+    to = with_sentinels;
+    EXPECT_EQ(after(500ms), "ask and wait;");
+    EXPECT_TRUE(has_moved);
+}
+
 TEST_F(MasterCheck, asks_other_sentinels_before_it_follows_a_false_alarm_again) {
     answer = {endpoint{.port = 7000}};
     after(499ms);

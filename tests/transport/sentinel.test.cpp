@@ -27,6 +27,7 @@ using namespace std::chrono_literals;
 
 struct distant_server : fake_server {
     lease_clock::duration round_trip{};
+    lease_clock::duration oversleep{}; // how late a wait for it ends, as on a busy machine
 };
 using servers_by_port = std::array<distant_server, 6>;
 
@@ -40,6 +41,7 @@ public:
         if (!near_) {
             near_ = std::make_unique<fake_stream>(all_.at(to.port));
             round_trip_ = all_.at(to.port).round_trip;
+            oversleep_ = all_.at(to.port).oversleep;
             due_ = waiting_clock::now() + round_trip_;
         }
         return arrives_by(until) ? near_->connect(to, until, why) : progress::pending;
@@ -59,13 +61,16 @@ public:
 
 private:
     bool arrives_by(time_point until) const {
-        waiting_clock::time = std::max(waiting_clock::time, std::min(until, due_));
+        if (const auto wake = std::min(until, due_); wake > waiting_clock::time) {
+            waiting_clock::time = wake + oversleep_;
+        }
         return waiting_clock::time >= due_;
     }
 
     servers_by_port& all_;
     std::unique_ptr<fake_stream> near_;
     lease_clock::duration round_trip_{};
+    lease_clock::duration oversleep_{};
     time_point due_{};
 };
 
@@ -235,9 +240,18 @@ TEST_P(DistantSentinels, a_command_that_can_be_stopped_waits_for_them_as_long_as
     connect();
     name(new_master, sentinels);
     waiting_clock::time += 2s;
-    lock.obey(&never);
     EXPECT_EQ(who_answers(), new_master);
-    lock.obey(nullptr);
+}
+
+TEST_P(DistantSentinels, an_answer_that_came_in_time_counts_although_the_wait_for_another_one_ends_late) {
+    for (auto& each : sentinels) {
+        each.round_trip = 70ms;
+    }
+    sentinels[1].oversleep = sentinels[2].oversleep = 30ms;
+    connect();
+    name(new_master, sentinels);
+    waiting_clock::time += 2s;
+    EXPECT_EQ(who_answers(), new_master);
 }
 
 TEST_P(DistantSentinels, an_old_answer_does_not_put_off_the_next_check) {

@@ -33,6 +33,9 @@ public:
     void note_login(time_point searched_at) {
         ++logins_;
         master_ = session_.server();
+        if (is_same(master_, left_for_)) { // so that was no false alarm
+            left_for_ = {};
+        }
         pending_ = nullptr;
         asks_others_ = false;
         no_waiting_until_ = {};
