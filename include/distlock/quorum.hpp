@@ -32,9 +32,11 @@ struct quorum_options {
     std::chrono::milliseconds patience = std::chrono::milliseconds{100};
 };
 
-/// Several independent masters, for a redlock; the other locks refuse them. A command goes to all of them at once, and the result is what a
-/// quorum (more than half of them) answers. One server is a quorum of one. A silent master delays extensions by the `patience`, and other
-/// commands by a few milliseconds.
+/// Several independent masters, for a redlock. A command goes to all of them at once, and the result is what a quorum (more than half of them)
+/// answers. One server is a quorum of one. A silent master delays extensions by the `patience`, and other commands by a few milliseconds.
+///
+/// A redis_lock accepts a quorum for the sake of older programs, and polls. But its fencing numbers can go back, split votes of a fenced one stay for
+/// the ttl, and a late extension can cut a lease short: use a redlock. Readers, semaphores and multi_locks refuse a quorum.
 ///
 ///     distlock::quorum<distlock::hiredis_connection> masters{{"redis://a", "redis://b", "redis://c"}};
 ///     distlock::redlock lock{masters, "orders:42", {.ttl = 10s}};

@@ -348,6 +348,15 @@ inline void use_redlock(const std::string& url) {
     expect(ask(masters, {"DBSIZE"}).is_integer() && !masters.left_parts());
     expect(masters.last_error().size() < 1000);
 
+    distlock::redis_lock plain{masters, "plain"};
+    distlock::redis_lock rival{same, "plain"};
+    plain.lock();
+    expect(!rival.try_lock_for(50ms) && plain.extend());
+    expect(rival.adopt(plain.detach()));
+    rival.unlock();
+    plain.lock();
+    plain.unlock();
+
     conn a{urls[0]};
     conn b{urls[1]};
     conn c{urls[2]};

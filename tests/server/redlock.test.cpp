@@ -303,7 +303,7 @@ TEST(RedlockRejoining, a_master_rejoins_although_its_counter_is_of_another_type)
 }
 
 // Each master would count the permits by itself, so three clients could have two permits.
-TEST(Quorum, is_refused_by_other_locks_than_a_redlock) {
+TEST(Quorum, is_refused_by_a_semaphore) {
     fleet servers{1};
     masters_of masters{servers.urls()};
     try {
