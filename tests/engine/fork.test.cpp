@@ -47,10 +47,10 @@ TEST_F(Fork, case_04_a_child_owns_nothing_and_sends_nothing) {
 }
 
 TEST_F(Fork, a_child_gets_stop_tokens_although_a_thread_of_the_parent_was_asking_for_one) {
+    std::string its;
     scripted_pipeline other;
     redis_lock<scripted_pipeline, retry::sleep> real{
         other, "k", {.ttl = 1h}}; // the manual clock has a mutex of its own
-    std::string its;
     other.expect(set(capture(its), "3600000"));
     real.lock();
     real.stop_token(); // later calls do not allocate, so the thread is never inside malloc()
