@@ -126,6 +126,15 @@ protected:
         const auto answer = lock.execute(std::array<std::string_view, 1>{"PING"}, waiting_clock::now() + time, ec);
         return ec ? 0 : std::stoul(answer.text());
     }
+    /// Connects through sentinels at this distance. Then they name the new master while no command is sent.
+    void fail_over_during_a_pause(lease_clock::duration distance) {
+        for (auto& each : sentinels) {
+            each.round_trip = distance;
+        }
+        connect();
+        name(new_master, sentinels);
+        waiting_clock::time += 2s;
+    }
     /// Sends commands until this server answers, or for 20 s. Returns how many milliseconds that took.
     auto time_to_reach(std::size_t port) {
         const auto begun = waiting_clock::now();
@@ -223,34 +232,19 @@ TEST_P(DistantSentinels, a_planned_failover_is_noticed_after_all_were_silent) {
 }
 
 TEST_P(DistantSentinels, a_command_without_time_does_not_end_the_doubt_after_a_pause) {
-    for (auto& each : sentinels) {
-        each.round_trip = 10ms;
-    }
-    connect();
-    name(new_master, sentinels);
-    waiting_clock::time += 2s;
+    fail_over_during_a_pause(10ms);
     who_answers(4ms);
     EXPECT_EQ(who_answers(), new_master);
 }
 
 TEST_P(DistantSentinels, a_command_that_can_be_stopped_waits_for_them_as_long_as_any_other) {
-    for (auto& each : sentinels) {
-        each.round_trip = 70ms;
-    }
-    connect();
-    name(new_master, sentinels);
-    waiting_clock::time += 2s;
+    fail_over_during_a_pause(70ms);
     EXPECT_EQ(who_answers(), new_master);
 }
 
 TEST_P(DistantSentinels, an_answer_that_came_in_time_counts_although_the_wait_for_another_one_ends_late) {
-    for (auto& each : sentinels) {
-        each.round_trip = 70ms;
-    }
     sentinels[1].oversleep = sentinels[2].oversleep = 30ms;
-    connect();
-    name(new_master, sentinels);
-    waiting_clock::time += 2s;
+    fail_over_during_a_pause(70ms);
     EXPECT_EQ(who_answers(), new_master);
 }
 
