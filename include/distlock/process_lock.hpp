@@ -63,6 +63,8 @@ struct pass_options {
 /// Any thread may call any member. The thread that locked the lock owns it: only that thread can unlock it, and it must do so before it
 /// ends, as with a std::mutex. Use the wrapped lock only through this object; the same goes for its connection, unless all threads can
 /// share that, as they can share a pool. A forked child must make a new process_lock. Do not wrap one process_lock in another.
+///
+/// (This is one long class because each member of a lock has to check which thread owns it.)
 template <class Lock, threading_clock Clock = lease_clock>
 class process_lock : detail::lockable<process_lock<Lock, Clock>, Clock> {
     using base = detail::lockable<process_lock, Clock>;

@@ -312,8 +312,8 @@ private:
             // If we have to connect first, use only half of the time: the node may be gone, and the next one needs the rest.
             const auto now = Clock::now();
             const bool is_short = i == 0 && deadline > now && !at(*to).is_open();
-            if (protocol::takes_a_lock(
-                    argv)) { // not for a watchdog, which one slow node would keep from noticing stops at all others
+            // Only for attempts: otherwise one slow node would keep a watchdog from noticing stops at all others.
+            if (protocol::takes_a_lock(argv)) {
                 at(*to).expect(here().waiting.latest_answer);
             }
             auto answer = operation(at(*to), is_short ? now + (deadline - now) / 2 : deadline);
