@@ -95,10 +95,9 @@ local function waiter(at)
 end
 
 -- Wakes a waiting client, which asks again after `pause` ms. This list cannot be declared in KEYS, because only the script knows who is
--- next. Returns false if the server refuses such keys.
+-- next. Returns false if the server refuses such keys. Call PEXPIRE before: without the right to it, the list would stay for ever.
 local function ring(who, pause)
   local bell = waiting .. '.' .. who
-  if type(pcall_('pexpire', bell, pause + 1000)) == 'table' then return false end -- the list would stay for ever
   pcall_('rpush', bell, pause)
   return pcall_('pexpire', bell, pause + 1000) == 1
 end
@@ -217,6 +216,8 @@ for i = 1, #KEYS, step do
     local last = tonumber(call('hget', asked, 'free') or -1)
     yields = last >= 0 and now - last > 1000
     if yields or last < 0 then
+      -- If PEXPIRE is forbidden, fail before there is a key that would stay for ever.
+      call('pexpire', asked, 2500)
       call('hset', asked, 'free', yields and -now or now)
       call('pexpire', asked, 2500)
     end
@@ -269,12 +270,13 @@ for i = 1, #KEYS, step do
       return {0, pause or 1000, (i - 1) / step + 1}
     end
   end
-  -- If we were called, others may join us now. (Who releases an exclusive lock hands it over as one, also to a reader.)
+  -- If we were called, others may join us now. (Who releases an exclusive lock hands it over as one, also to a reader.) Our own
+  -- lease begins last, so that an error does not leave it behind.
   if ours and limit > 1 then
     if holders == alone then
       call('del', lock)
       holders = 0
-      hold(token, limit, ms)
+      hold(token, limit, 1000)
       holders = 1
     end
     admit()
@@ -292,6 +294,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "ca6d6dad4dd542a0a2ade7470680288852262b7b"};
+inline constexpr script line_script{line_text.text(), "d96c56ba0ecfc7dcdbbd232e8a43004d4d66bafb"};
 
 } // namespace distlock::protocol

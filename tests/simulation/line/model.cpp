@@ -80,7 +80,7 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
     } else if (find(q.token) == 1 || (!is_full && line_.empty())) {
         if (find(q.token) == 1 && q.limit > 1) { // it was called, and others may join it
             if (is_alone) {
-                take(q.token, q.limit, q.ttl);
+                take(q.token, q.limit, 1000);
             }
             admit(q.token);
         }
