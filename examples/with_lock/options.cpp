@@ -61,6 +61,14 @@ Examples:
   with_lock --wait 10min deploy -- ./deploy.sh production
   with_lock --permits 4 gpu -- ./train.sh)";
 
+/// CLI11 would read 010 as an octal number.
+std::string without_leading_zeros(std::string number) {
+    while (number.size() > 1 && number.front() == '0') {
+        number.erase(0, 1);
+    }
+    return number;
+}
+
 command_line refuse(const std::string& why) {
     std::cerr << "with_lock: " << why << "\nRun with --help for more information.\n";
     return {std::nullopt, exit_code::trouble};
@@ -94,6 +102,7 @@ command_line parse(int argc, char** argv) {
         ->excludes(wait);
     app.add_option("-E,--conflict-exit-code", chosen.conflict_exit_code,
                    "The exit code when another owner has kept the lock (1)")
+        ->transform(without_leading_zeros)
         ->check(CLI::Range(0, 255).description(""))
         ->type_name("N");
     duration_option::add(app, "--ttl", chosen.ttl, 1s, 24h,
@@ -109,6 +118,7 @@ command_line parse(int argc, char** argv) {
         "-s,--shared", chosen.shared,
         "Run beside other commands with --shared or with --permits 2 or more,\nbut never beside any other");
     app.add_option("--permits", chosen.permits, "Run while fewer than N commands hold the lock")
+        ->transform(without_leading_zeros)
         ->check(CLI::Range(std::int64_t{1}, std::int64_t{1'000'000'000}).description(""))
         ->type_name("N")
         ->excludes(shared);

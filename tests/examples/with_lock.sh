@@ -108,6 +108,8 @@ exit_codes)
     expect 'output and exit code where the server answers after the deadline' "$out$err$code" 1
     run "$with_lock" -n -E 0 job -- touch "$folder/ran"
     expect 'exit code with -E 0' "$code" 0
+    run "$with_lock" -n -E 010 job -- touch "$folder/ran"
+    expect 'exit code with -E 010, which is not octal' "$code" 10
     [[ ! -e $folder/ran ]] || fail 'it ran without the lock'
 
     cli del job >"$folder/del"
