@@ -51,32 +51,40 @@ public:
         if (until > now && now - std::exchange(used_at_, now) >= interval) {
             doubt_until_ = now + longest;
         }
-        return (pending_ && go_on(guard, until)) ||
-               (!pending_ && go_on(guard, until)) || // that answer may be so old that the next check is due
-               (!pending_ && asks_others_ && go_on(guard, until));
+        // An answer can make the next check due at once: it may be old, or may need a second opinion.
+        while (is_due_before(until)) {
+            if (go_on(guard, until)) {
+                return true;
+            }
+            if (pending_) {
+                break;
+            }
+        }
+        return false;
     }
 
 private:
     static constexpr std::chrono::milliseconds interval{500};
     static constexpr std::chrono::milliseconds longest{100};
 
-    /// Begins a check or continues it, if that is due. If the answer has not come by `until`, later callers look for it without waiting.
+    /// One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
+    bool is_due_before(time_point until) const {
+        const auto now = Clock::now();
+        return now < until && (now >= check_at_ || now < doubt_until_);
+    }
+
+    /// Begins a check or continues it. If the answer has not come by `until`, later callers look for it without waiting.
     bool go_on(lock& guard, time_point until) {
         constexpr std::chrono::seconds seldom{10};
         constexpr std::chrono::milliseconds moment{10};
         const auto now = Clock::now();
-        // One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
-        const bool doubts = now < doubt_until_;
-        if ((now < check_at_ && !doubts) || until <= now) {
-            return false;
-        }
         auto check = std::exchange(pending_, nullptr);
         if (!check) {
             check = session_.new_search();
             begun_at_ = now;
         }
         check_at_ = now + interval;
-        const bool waits = doubts || now >= no_waiting_until_;
+        const bool waits = now < doubt_until_ || now >= no_waiting_until_;
         if (waits) {
             no_waiting_until_ = now + seldom; // unless a sentinel answers
         }
