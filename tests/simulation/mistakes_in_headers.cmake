@@ -140,8 +140,8 @@ mistake(refused_release_is_done "redis_lock;redlock" protocol/server_errors.hpp 
         "return !PLANTED(refused_release_is_done) && !has_code(text, \"WRONGTYPE\") &&")
 mistake(silent_streams_are_kept "redis_lock;redlock" transport/conversation.hpp "std::max(next->sent_at, heard_at_) + next->patience;"
         "std::max(next->sent_at, heard_at_) + next->patience + std::chrono::hours{PLANTED(silent_streams_are_kept) ? 1 : 0};")
-mistake(old_stream_is_not_ended redis_lock transport/session.hpp "if (old_.is_known()) {"
-        "if (old_.is_known() && !PLANTED(old_stream_is_not_ended)) {")
+mistake(old_stream_is_not_ended redis_lock transport/session.hpp "old_ = std::move(self_);"
+        "if (!PLANTED(old_stream_is_not_ended)) { @TEXT@ }")
 mistake(moved_is_busy redis_lock_over_a_cluster transport/cluster_borrower.hpp "            const auto said = redirection(answer, *to);"
         "            if (PLANTED(moved_is_busy) && redirection(answer, *to)) { return reply::nil(); }\n@TEXT@")
 mistake(unanswered_release_is_done redis_lock_over_a_cluster transport/cluster_nodes.hpp "        has_releases_ = true;"

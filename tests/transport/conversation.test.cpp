@@ -638,6 +638,22 @@ TEST_F(Conversation, has_its_last_unix_connection_closed_unless_the_server_did_t
     }
 }
 
+TEST_F(Conversation, has_its_last_connection_closed_as_soon_as_a_busy_server_allows_it) {
+    open();
+    there.is_silent = true;
+    ASSERT_TRUE(wait(ask({"GET", "a"})));
+    there.is_silent = false;
+    there.client_answers["KILL"] = "-BUSY Redis is busy running a script\r\n";
+    open();
+    EXPECT_FALSE(with->finish(in(1s)));
+    there.client_answers.clear();
+    const auto refused = there.client_commands["KILL"];
+    waiting_clock::time += 101ms;
+    EXPECT_TRUE(with->finish(in(1s)));
+    EXPECT_EQ(there.client_commands["KILL"], refused + 1);
+    EXPECT_EQ(there.streams, 2);
+}
+
 // ---- sending and receiving
 
 TEST_F(Conversation, a_command_that_could_not_be_sent_goes_over_the_next_connection) {
