@@ -274,6 +274,16 @@ TEST_F(HandOver, what_an_adopters_earlier_hold_has_left_is_still_released) {
     redis.expect_done();
 }
 
+// unlock() has nothing to release afterwards, and a multi_lock may still have some of its keys.
+TEST_F(HandOver, so_it_is_at_once_if_the_other_lease_is_over) {
+    acquire();
+    manual_clock::advance(10s);
+    redis.expect(adopt_script(given)).answers(gone());
+    redis.expect(del(same_as(token))).answers(yes());
+    EXPECT_FALSE(lock->adopt(given));
+    redis.expect_done();
+}
+
 TEST_F(HandOver, a_token_that_is_adopted_again_and_handed_on_is_not_released) {
     acquire();
     manual_clock::advance(10s);

@@ -39,7 +39,7 @@ distlock_test_program(simulated_redis_tests simulated_redis 1 redis/server.test.
 target_link_libraries(simulated_redis_tests PRIVATE distlock_simulated_redis)
 
 distlock_test_program(line_tests line 1 line/line.test.cpp line/refusals.test.cpp line/votes.test.cpp line/half_done.test.cpp
-                      line/model.cpp line/random_clients.cpp)
+                      line/fencing.test.cpp line/model.cpp line/random_clients.cpp)
 target_link_libraries(line_tests PRIVATE distlock_simulated_redis)
 
 distlock_test_program(world_tests world 1 world/world.test.cpp)

@@ -150,16 +150,18 @@ return held == ARGV[1] and 1 or -1)",
     /// Whether this answer to acquire_in_turn() says that another waiter comes first.
     bool is_kept_for_another(const reply& answer) const noexcept { return answer.is_nil() && !next_key_.empty(); }
 
-    /// Returns one more than the highest number that the quorum knows; 0 without fencing. Each granted number was written back to a
-    /// quorum, and any two quorums have a master in common, so this number is higher than all before.
+    /// Returns one more than the highest number that the quorum knows; 0 without fencing. It counts once a quorum has confirmed that it
+    /// is above their counters. Any two quorums have a master in common, so it is higher than all numbers before.
     std::uint64_t fence(const reply& granted) const noexcept {
         return fenced() ? static_cast<std::uint64_t>(granted.as_integer()) + 1 : 0;
     }
 
-    // KEYS[1] the lock, KEYS[2] its fencing counter or the lock again, ARGV[1] our token, ARGV[2] the ttl in ms, ARGV[3] the fencing number or 0.
-    // Returns 1: the lock is ours for at least the ttl, and the counter is not below the number; otherwise the same as release_script. The counter is
-    // written only while the lock is ours, so that a delayed command cannot change it for the next owner. It lives as long as the exclusive
-    // lock's counter. A full server refuses SET only as a script's first write, so PEXPIRE comes first if the user may run it.
+    // KEYS[1] the lock, KEYS[2] its fencing counter or the lock again, ARGV[1] our token, ARGV[2] the ttl in ms, ARGV[3] the fencing number or 0,
+    // ARGV[4] present if the lease is adopted, so that its number is not new.
+    // Returns 1: the lock is ours for at least the ttl, and the counter is not below the number; otherwise the same as release_script. A new number
+    // gets 0 unless it is above the counter: this master's vote may have come too late to count, and after another client's whole lease.
+    // The counter is written only while the lock is ours, so that a delayed command cannot change it for the next owner. It lives as long as the
+    // exclusive lock's counter. A full server refuses SET only as a script's first write, so PEXPIRE comes first if the user may run it.
     static constexpr script confirm_script{R"(local held = redis.pcall('get', KEYS[1])
 if held == false then return 0 end
 if type(held) == 'table' then return held end
@@ -167,13 +169,13 @@ if held ~= ARGV[1] then return -1 end
 local ttl = math.max(redis.call('pttl', KEYS[1]), ARGV[2])
 if redis.pcall('pexpire', KEYS[1], ttl) ~= 1 then redis.call('set', KEYS[1], ARGV[1], 'PX', ttl) end
 local number = tonumber(ARGV[3])
-if number > 0 and (tonumber(redis.call('get', KEYS[2]) or 0) or 0) < number then
-  local time = redis.call('time')
-  local ahead = math.max(0, math.ceil((number - time[1] * 1000000 - time[2]) / 1000))
-  redis.call('set', KEYS[2], ARGV[3], 'PX', ARGV[2] + 3600000 + ahead)
-end
+if number == 0 then return 1 end
+if (tonumber(redis.call('get', KEYS[2]) or 0) or 0) >= number then return ARGV[4] and 1 or 0 end
+local time = redis.call('time')
+local ahead = math.max(0, math.ceil((number - time[1] * 1000000 - time[2]) / 1000))
+redis.call('set', KEYS[2], ARGV[3], 'PX', ARGV[2] + 3600000 + ahead)
 return 1)",
-                                           "071c4c5e0f555b83a68e95b150ffd786727fa256"};
+                                           "8df526c3efb89d2a6872fd7944729096f9b27474"};
 
     void confirm(command& out, std::string_view key, std::string_view token, milliseconds ttl,
                  std::uint64_t number) const {
@@ -181,6 +183,11 @@ return 1)",
             .add(token)
             .add(ttl.count())
             .add(static_cast<std::int64_t>(number));
+    }
+    void confirm_adopted(command& out, std::string_view key, std::string_view token, milliseconds ttl,
+                         std::uint64_t number) const {
+        confirm(out, key, token, ttl, number);
+        out.add("adopted");
     }
 
     // The same as the exclusive lock's, but it never shortens the lease. An extension counts as finished once a quorum has confirmed it, so it may

@@ -115,6 +115,22 @@ TEST_F(Votes, who_leaves_gives_up_his_own_place_only) {
     EXPECT_TRUE(ask("c2", "c", does_not_wait));
 }
 
+TEST_F(Votes, a_number_that_the_counter_has_reached_is_only_confirmed_for_an_adopted_lease) {
+    const protocol::redlock fenced{"k", {.fenced = true}};
+    const auto confirms = [&](auto write, std::uint64_t number) {
+        protocol::command asked;
+        (fenced.*write)(asked, "k", "a1", 10s, number);
+        asked.send_whole_text();
+        return redis.execute(client, asked.argv()) == reply::integer(1);
+    };
+    EXPECT_TRUE(ask("a1", "a", does_not_wait));
+    EXPECT_TRUE(confirms(&protocol::redlock::confirm, 7));
+    EXPECT_FALSE(confirms(&protocol::redlock::confirm, 7));
+    EXPECT_TRUE(confirms(&protocol::redlock::confirm_adopted, 7));
+    EXPECT_TRUE(confirms(&protocol::redlock::confirm_adopted, 6));
+    EXPECT_FALSE(confirms(&protocol::redlock::confirm, 7)) << "the counter has not gone back";
+}
+
 TEST_F(Votes, a_place_is_kept_for_a_moment_only) {
     EXPECT_TRUE(ask("a1", "a", 2));
     give_back("a1", "a", 2);
