@@ -926,6 +926,40 @@ TEST_F(asio_test, LeavesNothingToWaitForInAForkedChild) {
     expect_no_keys();
 }
 
+TEST_F(asio_test, EndsGuardedWorkInAForkedChild) {
+    asio_lock lock{redis, "k"};
+    for (const bool lets_the_wait_begin : {false, true}) {
+        bool works = false;
+        std::optional<bool> is_done;
+        const auto work = [&]() -> task {
+            works = true;
+            co_await pause(1h);
+        };
+        asio::cancellation_signal end;
+        asio::co_spawn(
+            io, while_held(lock, work()),
+            asio::bind_cancellation_slot(end.slot(), [&](const std::exception_ptr&, bool is) { is_done = is; }));
+        io.restart();
+        while (!works) {
+            io.run_one();
+        }
+        if (lets_the_wait_begin) { // for the loss of the lease
+            io.poll();
+        }
+        io.notify_fork(asio::io_context::fork_prepare);
+        EXPECT_EQ(0, test::in_a_fork([&] {
+                      io.notify_fork(asio::io_context::fork_child);
+                      io.run_for(5s);
+                      return is_done == false ? 0 : 1;
+                  }));
+        io.notify_fork(asio::io_context::fork_parent);
+        EXPECT_TRUE(lock.owns_lock() && !is_done);
+        end.emit(asio::cancellation_type::terminal);
+        run();
+    }
+    expect_no_keys();
+}
+
 TEST_F(asio_test, EndsAContextWithManyPoolsAsSoonAsWithOne) {
     std::optional<asio::io_context> other{std::in_place};
     std::deque<asio_pool> pools;

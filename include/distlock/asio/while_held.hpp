@@ -5,6 +5,7 @@
 
 #if defined(ASIO_HAS_CO_AWAIT) || defined(BOOST_ASIO_HAS_CO_AWAIT)
 
+#include "distlock/detail/fork.hpp"
 #include "distlock/outcome.hpp"
 
 #ifdef DISTLOCK_BOOST_ASIO
@@ -26,9 +27,14 @@ struct when_done_or_lost {
         return net::cancellation_type::all;
     }
     net::cancellation_type operator()(net_error ec, loss_reason why) const noexcept {
-        const bool is_lost = !ec && why != loss_reason::none; // else the work itself has released the lock
-        return is_lost ? net::cancellation_type::all : net::cancellation_type::none;
+        return is_loss(ec, why) ? net::cancellation_type::all : net::cancellation_type::none;
     }
+    /// False if the wait has ended because the program has released the lock.
+    bool is_loss(net_error ec, loss_reason why) const noexcept {
+        return (!ec && why != loss_reason::none) || !process.is_current();
+    }
+
+    process_mark process{};
 };
 
 } // namespace detail
@@ -37,12 +43,13 @@ struct when_done_or_lost {
 ///
 ///     co_await distlock::while_held(lock, write_report());
 ///
-/// Returns true when `work` is done. If the lease is lost, cancels `work`, waits for its end and returns false; lock.lost() says why. Give the lock a
-/// watchdog, which renews the lease. Throws what async_lock() throws, and what `work` throws unless the lease is lost.
-/// The lock has to live until this ends.
+/// Returns true when `work` is done. If the lease is lost, cancels `work`, waits for its end and returns false; lock.lost() says why. The same
+/// happens in a forked child. Give the lock a watchdog, which renews the lease. Throws what async_lock() throws, and what `work` throws unless the
+/// lease is lost. The lock has to live until this ends.
 ///
 /// If several threads run the io_context, call this on a strand: Asio cannot cancel work that is running in another thread.
 /// The lease is no longer watched after the caller was cancelled, even if `work` ignores that, or after `work` has released the lock.
+/// So to step down from outside, cancel the caller: after an unlock(), `work` would run on.
 template <class AsioLock>
     requires requires(AsioLock& lock) { lock.async_lost(detail::net::use_awaitable); }
 detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<void> work) {
@@ -53,6 +60,7 @@ detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<v
         co_return false;
     }
     const auto here = co_await net::this_coro::executor;
+    const detail::when_done_or_lost ends;
     bool is_lost = false;
     std::exception_ptr error;
     try {
@@ -61,9 +69,9 @@ detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<v
             co_await net::experimental::make_parallel_group(
                 [&](auto then) { return lock.async_lost(net::bind_executor(here, std::move(then))); },
                 [&](auto then) { return net::co_spawn(here, std::move(work), std::move(then)); })
-                .async_wait(detail::when_done_or_lost{}, net::use_awaitable);
+                .async_wait(ends, net::use_awaitable);
         // After a pause of the process, the work may end before anybody has noticed the loss.
-        is_lost = (!ec && why != loss_reason::none) || lock.lost() != loss_reason::none;
+        is_lost = ends.is_loss(ec, why) || lock.lost() != loss_reason::none;
         error = thrown;
     } catch (...) {
         error = std::current_exception();

@@ -119,6 +119,7 @@ struct asio_work {
             return;
         }
         op->unlocks_before = its->unlocks;
+        op->end_with_context();
         its->server->on->start([its, op, what] {
             op->end_with(its->gone.get_token());
             what(its, op);
