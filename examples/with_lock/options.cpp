@@ -39,6 +39,7 @@ The command never runs on without the lock. If the lock cannot be renewed, the c
 has started get TERM before the lease is over (when a quarter of the ttl is left, 10 s at most), and KILL
 after half of that time. The same happens when with_lock is killed, when it stays suspended (Ctrl-Z)
 for so long, and within about a third of the ttl when somebody deletes the lock.
+A command that stops only itself keeps the lock and the terminal, until Ctrl-C, Ctrl-Z or TERM.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
 ended the command, that is ended too. with_lock runs as two processes: if both get KILL or STOP, nobody
 is left to end what the command has started. If the second gets KILL, the first kills all its children,

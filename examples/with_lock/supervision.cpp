@@ -89,6 +89,9 @@ void supervision::receive() {
         killpg(group, news.signal); // as the terminal would: a shell only acts on it when its child has ended
         killpg(group, SIGCONT);     // it is stopped if it has tried to read from the terminal
     }
+    if (news.from_terminal || news.signal == SIGTERM) {
+        kill(command_, SIGCONT); // it may have stopped itself
+    }
 }
 
 /// Returns a signal that has arrived before the command starts, or 0. That includes a Ctrl-C just as the lock was granted.

@@ -222,6 +222,15 @@ signals)
     ends 'a command that has answered TERM with its exit code' 143
     gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
 
+    rm "$folder/child"
+    start job -- sh -c "echo \$\$ >'$folder/child'; kill -STOP \$\$"
+    eventually there child
+    is_stopped() { [[ $(<"/proc/$(<"$folder/child")/status") == *'T (stopped)'* ]]; }
+    eventually is_stopped
+    kill -TERM "$pid"
+    eventually lock_is_free
+    ends 'a command that has stopped itself' 143
+
     # While it waits for the lock.
     for flags in '' --fair '--wait 1h'; do
         read -ra words <<<"$flags"
