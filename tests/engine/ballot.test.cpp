@@ -129,18 +129,6 @@ TEST_F(Ballot, a_split_vote_waits_only_once_for_a_master_that_does_not_connect) 
     }
 }
 
-TEST_F(Ballot, a_confirmation_is_split_if_most_masters_answer_and_disagree) {
-    protocol::command confirmation;
-    protocol::redlock{}.confirm(confirmation, "k", "token", 1s, 0);
-    a.answers(done);
-    b.answers(not_ours);
-    time_for(confirmation);
-    EXPECT_TRUE(ballot->is_split());
-    a.answers(done);
-    time_for(confirmation);
-    EXPECT_FALSE(ballot->is_split()) << "two are silent";
-}
-
 TEST_F(Ballot, waits_for_a_connection_that_can_save_an_extension) {
     a.answers(done);
     b.answers(not_ours).answers(done).answers(done);

@@ -191,13 +191,6 @@ TEST_F(Election, asks_again_at_once_as_a_waiter_if_the_votes_are_split) {
               (lines{first_question, "give back, rank 0 for 200", "acquire for 200, rank 0 for 200", confirmation}));
 }
 
-TEST_F(Election, does_the_same_if_a_master_of_a_bare_majority_stalls_before_the_confirmation) {
-    masters.plan = {numbered, {.is_split = true, .error = errc::unknown_outcome}, done, busy};
-    EXPECT_FALSE(fenced.try_lock(ec));
-    EXPECT_FALSE(ec);
-    EXPECT_EQ(masters.log.at(2), "give back, rank 0 for 200");
-}
-
 TEST_F(Election, repeats_a_split_vote_three_times_and_then_gives_up_its_place) {
     masters.plan = {split, done, split, done, split, done, split, done};
     EXPECT_FALSE(lock.try_lock());

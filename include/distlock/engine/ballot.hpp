@@ -247,15 +247,12 @@ private:
             each.end_voting(took);
         }
         const auto yes = votes_.count(vote::state::yes);
-        const bool most_answer = yes + votes_.count(vote::state::no) >= votes_.needed();
-        if (most_answer) {
+        if (yes + votes_.count(vote::state::no) >= votes_.needed()) {
             latest_round_ = took;
         }
         const bool fails_to_take_it = yes < votes_.needed() && protocol::redlock::grants(*command_);
         left_parts_ = fails_to_take_it && (yes > 0 || is_outstanding());
-        const bool fails_to_confirm =
-            yes < votes_.needed() && most_answer && command_->is(protocol::redlock::confirm_script);
-        is_split_ = (fails_to_take_it || fails_to_confirm) && yes > 0 && !votes_.is_held();
+        is_split_ = fails_to_take_it && yes > 0 && !votes_.is_held();
         if (protocol::redlock::grants(*command_)) {
             note_obstacle();
         }

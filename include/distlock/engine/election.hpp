@@ -171,10 +171,6 @@ private:
         if (ec) {
             this->lease_.note_reason(this->server_.last_error());
             this->lease_.owe_token(Clock::now());
-            if (this->server_.is_split()) { // a silent master counts as a vote against, as in the first round
-                ec.clear();
-                return outcome::busy;
-            }
             ec = errc::unknown_outcome;
             return outcome::unanswered;
         }
