@@ -64,7 +64,7 @@ Examples:
 
 /// CLI11 would read 010 as an octal number.
 std::string without_leading_zeros(std::string number) {
-    while (number.size() > 1 && number.front() == '0') {
+    while (number.size() > 1 && number[0] == '0' && number[1] != 'x' && number[1] != 'X') {
         number.erase(0, 1);
     }
     return number;

@@ -90,7 +90,7 @@ void supervision::receive() {
         killpg(group, SIGCONT);     // it is stopped if it has tried to read from the terminal
     }
     if (news.from_terminal || news.signal == SIGTERM) {
-        kill(command_, SIGCONT); // it may have stopped itself
+        signal_descendants({SIGCONT}); // one of them may have stopped itself
     }
 }
 

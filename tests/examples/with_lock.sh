@@ -110,6 +110,8 @@ exit_codes)
     expect 'exit code with -E 0' "$code" 0
     run "$with_lock" -n -E 010 job -- touch "$folder/ran"
     expect 'exit code with -E 010, which is not octal' "$code" 10
+    run "$with_lock" -n -E 0x10 job -- touch "$folder/ran"
+    expect 'exit code with -E 0x10' "$code" 16
     [[ ! -e $folder/ran ]] || fail 'it ran without the lock'
 
     cli del job >"$folder/del"
@@ -223,13 +225,13 @@ signals)
     gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
 
     rm "$folder/child"
-    start job -- sh -c "echo \$\$ >'$folder/child'; kill -STOP \$\$"
+    start job -- sh -c "trap : TERM; sh -c 'echo \$\$ >$folder/child; kill -STOP \$\$'; exit 3"
     eventually there child
     is_stopped() { [[ $(<"/proc/$(<"$folder/child")/status") == *'T (stopped)'* ]]; }
     eventually is_stopped
     kill -TERM "$pid"
     eventually lock_is_free
-    ends 'a command that has stopped itself' 143
+    ends 'a command whose child has stopped itself' 3
 
     # While it waits for the lock.
     for flags in '' --fair '--wait 1h'; do
