@@ -960,6 +960,29 @@ TEST_F(asio_test, EndsGuardedWorkInAForkedChild) {
     expect_no_keys();
 }
 
+// The caller may hold a mutex that the handler's destructor needs.
+TEST_F(asio_test, DestroysNoHandlerInsideItsOwnCallWhileTheContextEnds) {
+    std::optional<asio::io_context> other{std::in_place};
+    int destroyed = 0;
+    {
+        asio_pool its{*other, server().url_unix()};
+        const auto lock = std::make_shared<asio_lock>(its, "k");
+        lock->async_lock([](std::error_code) {});
+        other->run();
+        const auto release = [lock, &destroyed](void* /*nothing*/) {
+            const auto count = [&destroyed](void* /*nothing*/) { ++destroyed; };
+            lock->async_release([at_end = std::shared_ptr<void>{nullptr, count}](std::error_code, release_outcome) {});
+            EXPECT_EQ(destroyed, 0);
+        };
+        lock->async_lost([at_end = std::shared_ptr<void>{nullptr, release}](std::error_code, loss_reason) {});
+        other->restart();
+        other->poll();
+    }
+    other.reset();
+    EXPECT_EQ(destroyed, 1);
+    expect_no_keys();
+}
+
 TEST_F(asio_test, EndsAContextWithManyPoolsAsSoonAsWithOne) {
     std::optional<asio::io_context> other{std::in_place};
     std::deque<asio_pool> pools;

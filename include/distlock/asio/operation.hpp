@@ -33,8 +33,12 @@ public:
 
     /// Cancels the operation when a stop is requested of `end`.
     void end_with(const std::stop_token& end) { on_end_.emplace(end, canceller{*this}); }
-    /// Cancels it when the context is being destroyed, and in a forked child. For the program's thread: in a child, no fiber begins the operation.
-    void end_with_context() { on_last_end_.emplace(on_->end(), canceller{*this}); }
+    /// Cancels it when the context is being destroyed, and in a forked child.
+    void end_with_context() {
+        if (!on_last_end_) {
+            on_last_end_.emplace(on_->end(), canceller{*this});
+        }
+    }
     /// A token whose stop is requested when the operation is cancelled: the program does not want its result any more.
     std::stop_token stop() const noexcept { return stop_.get_token(); }
 

@@ -119,9 +119,13 @@ struct asio_work {
             return;
         }
         op->unlocks_before = its->unlocks;
-        op->end_with_context();
+        // A forked child has to cancel it even if no fiber has begun it. But the handler must not be destroyed inside the program's call.
+        if (!its->server->on->is_over()) {
+            op->end_with_context();
+        }
         its->server->on->start([its, op, what] {
             op->end_with(its->gone.get_token());
+            op->end_with_context();
             what(its, op);
         });
     }
