@@ -37,6 +37,7 @@ private:
 };
 
 /// The error text for a limit that is not valid.
-inline constexpr auto complaint_about_wait = "the wait is longer than the clock can count; to wait without a limit, call lock()";
+inline constexpr auto complaint_about_wait =
+    "the wait is longer than the clock can count; to wait without a limit, call lock()";
 
 } // namespace distlock::detail
