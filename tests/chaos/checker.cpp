@@ -38,6 +38,7 @@ struct wait {
 struct absence {
     int who;
     interval when;
+    time read;       // when the last server has read what the client sent before
     interval traces; // when the servers may still hold a key for that client
 };
 
@@ -115,12 +116,12 @@ private:
         case what::away: {
             const auto read = read_at(now.until);
             const auto back = now.at + recovery;
-            absences.push_back({now.who, {now.until, back}, {read, std::min(read + ttl, back)}});
+            absences.push_back({now.who, {now.until, back}, read, {now.until, std::min(read + ttl, back)}});
             break;
         }
         case what::killed: {
             const auto read = read_at(now.at);
-            absences.push_back({now.who, {now.at, now.at}, {read, read + ttl}});
+            absences.push_back({now.who, {now.at, now.at}, read, {now.at, read + ttl}});
             for (auto it = asking_.lower_bound({now.who, 0}); it != asking_.end() && it->first.first == now.who;) {
                 waits.push_back({now.who, {it->second, now.at}});
                 it = asking_.erase(it);
@@ -203,7 +204,7 @@ void check_gap(const story& told, const setting& with, const interval& gap, int 
     for (const auto& each : told.absences) {
         // A command that arrived while another client held the lock cannot have acquired it, unless there are several
         // servers or owners.
-        if (each.who == owner || each.traces.from >= gap.from - on_its_way || with.servers > 1 || with.together > 1) {
+        if (each.who == owner || each.read >= gap.from - on_its_way || with.servers > 1 || with.together > 1) {
             excuses.push_back(each.traces);
         }
     }

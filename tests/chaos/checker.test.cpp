@@ -96,6 +96,15 @@ TEST(ChaosChecker, MostServersHaveToBeUp) {
     EXPECT_EQ(found_in(history, 3), "");
 }
 
+TEST(ChaosChecker, DeadVoterWhileOneServerIsDown) {
+    const auto until = [](time granted) {
+        return found_in({asks(1s, 1), {1s, 2, 0, what::killed}, {7s, 0, 0, what::late, 990ms}, got(granted, 1, 30s, 1)},
+                        3);
+    };
+    EXPECT_EQ(until(6s), "") << "its vote on one of the other two blocks the majority";
+    EXPECT_EQ(until(15s), "worker 1 waits for a free lock. ");
+}
+
 TEST(ChaosChecker, Leftover) {
     const auto at = [](time when) { return event{when, 1, 0, what::left, when + 1s}; };
     EXPECT_EQ(found_in({got(1s, 1, 6s, 1), releases(3s, 1), at(4900ms)}), "");

@@ -46,10 +46,12 @@ int main(int argc, char** argv) try {
         runs.push_back(std::make_unique<distlock::test::child_process>(
             [&](distlock::test::message_channel&) { return chaos::run(lock, seed, duration) ? 0 : 1; }));
     }
+    // A longer run has a longer history to check, and all runs check theirs at the same time.
+    const auto patience = duration + duration / 4 + std::chrono::minutes{2};
     int code = 0;
     for (std::size_t i = 0; i < runs.size(); ++i) {
-        if (runs[i]->wait(duration + std::chrono::minutes{2}) != 0) {
-            std::fprintf(stderr, "%s: failed\n", chosen[i].c_str());
+        if (const auto status = runs[i]->wait(patience); status != 0) {
+            std::fprintf(stderr, "%s: %s\n", chosen[i].c_str(), status ? "failed" : "crashed or did not end in time");
             code = 1;
         }
     }
