@@ -149,7 +149,7 @@ public:
 
     /// Waits until this thread owns the mutex. Fails if the server has not answered for 10 s, if it refuses, after server::cancel_waits(),
     /// and with std::errc::resource_deadlock_would_occur if this thread already owns the mutex. One round trip if the mutex is free.
-    void lock() { acquire(std::numeric_limits<double>::infinity()); }
+    void lock() { acquire(std::numeric_limits<double>::max()); } // with -ffast-math, infinity is undefined
 
     /// Tries once, without waiting. Returns false if somebody else has the mutex, or if another thread is just asking the server for it. Problems with
     /// the server are errors. Inside std::lock it may wait for up to a second, once that has had to start over twice.

@@ -34,6 +34,16 @@
 #define DISTLOCK_TSAN(...)
 #endif
 
+#ifdef _LIBCPPABI_VERSION
+// libc++abi has this function of the Itanium C++ ABI too, but its <cxxabi.h> does not declare it.
+// NOLINTBEGIN(bugprone-reserved-identifier,readability-identifier-naming)
+namespace __cxxabiv1 {
+struct __cxa_eh_globals;
+extern "C" __cxa_eh_globals* __cxa_get_globals();
+} // namespace __cxxabiv1
+// NOLINTEND(bugprone-reserved-identifier,readability-identifier-naming)
+#endif
+
 namespace distlock::detail {
 
 /// A stack of its own for a function, which runs from each enter() until it calls leave().
