@@ -6,13 +6,17 @@
 
 #include <charconv>
 #include <csignal>
+#include <cstddef>
 #include <filesystem>
 #include <fstream>
 #include <map>
+#include <set>
+#include <span>
 #include <stdexcept>
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <vector>
 
 namespace with_lock {
 namespace {
@@ -43,22 +47,27 @@ std::multimap<pid_t, pid_t> children_by_parent() {
     return all;
 }
 
+/// With the mount option hidepid, /proc lists only some of the processes, but a parent still names its children (proc(5)). Not every kernel has
+/// that file. The children of a hidden process are only found when it has ended and we have adopted them, so they may get KILL without TERM.
+std::set<pid_t> children_of(pid_t parent, const std::multimap<pid_t, pid_t>& listed) {
+    std::set<pid_t> children;
+    for (auto [each, last] = listed.equal_range(parent); each != last; ++each) {
+        children.insert(each->second);
+    }
+    std::error_code ec;
+    for (std::filesystem::directory_iterator thread{"/proc/" + std::to_string(parent) + "/task", ec}, end;
+         !ec && thread != end; thread.increment(ec)) {
+        std::ifstream file{thread->path() / "children"};
+        for (pid_t child = 0; file >> child;) {
+            children.insert(child);
+        }
+    }
+    return children;
+}
+
 bool is_with_lock(pid_t process) {
     std::error_code ec;
     return std::filesystem::equivalent("/proc/self/exe", "/proc/" + std::to_string(process) + "/exe", ec);
-}
-
-void signal_children(const std::multimap<pid_t, pid_t>& all, pid_t parent, std::initializer_list<int> signals,
-                     bool spares_with_lock) {
-    const auto [first, last] = all.equal_range(parent);
-    for (auto child = first; child != last; ++child) {
-        if (!spares_with_lock || !is_with_lock(child->second)) {
-            for (const int signal : signals) {
-                kill(child->second, signal);
-            }
-        }
-        signal_children(all, child->second, signals, spares_with_lock);
-    }
 }
 
 } // namespace
@@ -73,7 +82,20 @@ void keep_descendants() {
 }
 
 void signal_descendants(std::initializer_list<int> signals, bool spares_with_lock) {
-    signal_children(children_by_parent(), getpid(), signals, spares_with_lock);
+    // All are found first: what one of them starts to clean up after the signal must not get it too.
+    const auto listed = children_by_parent();
+    std::vector<pid_t> family{getpid()};
+    for (std::size_t i = 0; i < family.size(); ++i) {
+        const auto children = children_of(family[i], listed);
+        family.insert(family.end(), children.begin(), children.end());
+    }
+    for (const pid_t each : std::span{family}.subspan(1)) {
+        if (!spares_with_lock || !is_with_lock(each)) {
+            for (const int signal : signals) {
+                kill(each, signal);
+            }
+        }
+    }
 }
 
 } // namespace with_lock

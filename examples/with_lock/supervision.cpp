@@ -57,7 +57,7 @@ int supervision::run() {
         wait_for_news();
     }
     const int code = WIFSIGNALED(status_) ? exit_code::signalled + WTERMSIG(status_) : WEXITSTATUS(status_);
-    if (WIFSIGNALED(status_) || (last_signal_ != 0 && code == exit_code::signalled + last_signal_)) {
+    if (WIFSIGNALED(status_) || (code > exit_code::signalled && has_got(code - exit_code::signalled))) {
         end_all(); // it was cut short, so its children may still be at work
     }
     return code;
@@ -79,7 +79,7 @@ void supervision::receive() {
         lease_ = news;
         return;
     }
-    last_signal_ = news.signal;
+    signals_.insert(news.signal);
     if (command_ == 0) {
         return;
     }
@@ -89,22 +89,27 @@ void supervision::receive() {
         killpg(group, news.signal); // as the terminal would: a shell only acts on it when its child has ended
         killpg(group, SIGCONT);     // it is stopped if it has tried to read from the terminal
     }
-    if (news.from_terminal || news.signal == SIGTERM) {
+    if (news.from_terminal || news.signal == SIGTERM || news.signal == SIGHUP) {
         signal_descendants({SIGCONT}); // one of them may have stopped itself
     }
 }
 
-/// Returns a signal that has arrived before the command starts, or 0. That includes a Ctrl-C just as the lock was granted.
-int supervision::signal_before_start() const {
+/// True if this signal was sent to with_lock. One that goes to the whole process group, as Ctrl-C does, is pending here before we are told of it.
+bool supervision::has_got(int signal) const {
     sigset_t pending{};
     sigpending(&pending);
     const auto heeded = signals_for_the_command();
+    return signals_.contains(signal) || (sigismember(&pending, signal) == 1 && sigismember(&heeded, signal) == 1);
+}
+
+/// Returns a signal that has arrived before the command starts, or 0. That includes a Ctrl-C just as the lock was granted.
+int supervision::signal_before_start() const {
     for (const int each : {SIGINT, SIGQUIT}) {
-        if (sigismember(&pending, each) == 1 && sigismember(&heeded, each) == 1) {
+        if (has_got(each)) {
             return each;
         }
     }
-    return last_signal_;
+    return signals_.empty() ? 0 : *signals_.begin();
 }
 
 /// Also reaps the orphans of the command.

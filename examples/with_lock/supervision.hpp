@@ -9,6 +9,7 @@
 #include <sys/types.h>
 
 #include <csignal>
+#include <set>
 #include <string>
 
 namespace with_lock {
@@ -29,6 +30,7 @@ private:
 
     int give_up(const std::string& why) const;
     void receive();
+    bool has_got(int signal) const;
     int signal_before_start() const;
     bool has_ended();
     const char* reason_to_end() const;
@@ -42,7 +44,7 @@ private:
     sigset_t blocked_;
     int child_ended_ = -1; // becomes readable when a child ends
     message lease_;
-    int last_signal_ = 0; // that with_lock has received
+    std::set<int> signals_; // that with_lock has received
     bool orphaned_ = false;
     pid_t command_ = 0;
     int status_ = 0;

@@ -8,7 +8,7 @@ function(distlock_example_test program)
     list(JOIN ARGV "." name)
     add_test(NAME examples.${name}
              COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/${program}.sh $<TARGET_FILE:${program}> ${ARGN})
-    set_tests_properties(examples.${name} PROPERTIES LABELS examples TIMEOUT 300)
+    set_tests_properties(examples.${name} PROPERTIES LABELS examples TIMEOUT 300 SKIP_RETURN_CODE 77)
 endfunction()
 
 distlock_example_test(hello)
@@ -24,6 +24,6 @@ foreach(case IN ITEMS sale choice no_lock flags terminal interrupted killed own_
     distlock_example_test(seckill ${case})
 endforeach()
 foreach(case IN ITEMS exclusion fair together exit_codes command inspect signals killed deleted taken outage unnoticed terminal suspended
-                 nested full_stderr blip installed no_server flags)
+                 nested hidden full_stderr blip installed no_server flags)
     distlock_example_test(with_lock ${case})
 endforeach()

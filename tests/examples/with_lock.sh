@@ -225,13 +225,33 @@ signals)
     gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
 
     rm "$folder/child"
-    start job -- sh -c "trap : TERM; sh -c 'echo \$\$ >$folder/child; kill -STOP \$\$'; exit 3"
+    start job -- sh -c "trap 'echo >\"$folder/termed\"' TERM; trap 'exit 143' HUP; sleep 30 & echo \$! >'$folder/child'; wait; wait"
     eventually there child
-    is_stopped() { [[ $(<"/proc/$(<"$folder/child")/status") == *'T (stopped)'* ]]; }
-    eventually is_stopped
     kill -TERM "$pid"
-    eventually lock_is_free
-    ends 'a command whose child has stopped itself' 3
+    eventually there termed
+    kill -HUP "$pid"
+    ends 'a command that has answered TERM only after another signal' 143
+    gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
+
+    # A signal to the whole process group, as from a terminal, can end the command before with_lock has passed it on.
+    rm "$folder/child"
+    start job -- sh -c "trap 'exit 143' TERM; sleep 30 & echo \$PPID \$\$ >'$folder/group'; echo \$! >'$folder/child'; wait"
+    eventually there child
+    read -ra group <"$folder/group"
+    kill -TERM "${group[@]}"
+    ends 'a command that has got TERM directly' 143
+    gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
+
+    is_stopped() { [[ $(<"/proc/$(<"$folder/child")/status") == *'T (stopped)'* ]]; }
+    for signal in TERM HUP; do
+        rm "$folder/child"
+        start job -- sh -c "trap : $signal; sh -c 'echo \$\$ >$folder/child; kill -STOP \$\$'; exit 3"
+        eventually there child
+        eventually is_stopped
+        kill -"$signal" "$pid"
+        eventually lock_is_free
+        ends "a command whose child has stopped itself, after $signal" 3
+    done
 
     # While it waits for the lock.
     for flags in '' --fair '--wait 1h'; do
@@ -299,6 +319,22 @@ deleted | taken | outage)
         lose 'the lock could not be renewed in time' 3 kill -KILL "$server"
         ;;
     esac
+    ;;
+hidden)
+    # With hidepid, /proc does not list a program that its user may run but not read.
+    unshare --mount mount -t proc -o hidepid=2 proc /proc 2>"$folder/unshare" || exit 77 # it takes root
+    start_server
+    cp "$with_lock" /bin/sh "$folder"
+    chmod 711 "$folder" "$folder/sh"
+    chmod 777 "$folder/socket"
+    unshare --mount sh -c 'mount -t proc -o hidepid=2 proc /proc && exec setpriv --reuid 65534 --regid 65534 --clear-groups "$@"' - \
+        "$folder/with_lock" --ttl 3s job -- "$folder/sh" -c 'sleep 100 & echo $!; wait' >"$folder/child" 2>"$folder/err" &
+    pid=$!
+    eventually there child
+    cli del job >"$folder/del"
+    ends 'a hidden command' 124 'the lock is gone from the server'
+    [[ $(<"$folder/err") != *'cannot be killed'* ]] || fail 'the command was not found'
+    gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
     ;;
 full_stderr)
     # The command is ended even if nobody reads our messages.
