@@ -11,6 +11,7 @@
 #include <string>
 
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -46,6 +47,19 @@ protected:
 TEST_F(Connector, connects_to_an_address) {
     ASSERT_EQ(it.go_on({.host = "127.0.0.1", .port = port}, in(10s), why), progress::connected) << why;
     EXPECT_TRUE(it.take().is_open());
+}
+
+TEST_F(Connector, an_idle_connection_is_probed_before_a_firewall_forgets_it) {
+    ASSERT_EQ(it.go_on({.host = "127.0.0.1", .port = port}, in(10s), why), progress::connected) << why;
+    const auto option = [connected = it.take()](int level, int name) {
+        int value = 0;
+        socklen_t size = sizeof value;
+        EXPECT_EQ(::getsockopt(connected.descriptor(), level, name, &value, &size), 0);
+        return value;
+    };
+    EXPECT_EQ(option(SOL_SOCKET, SO_KEEPALIVE), 1);
+    EXPECT_EQ(option(IPPROTO_TCP, TCP_KEEPIDLE), 15);
+    EXPECT_EQ(option(IPPROTO_TCP, TCP_KEEPINTVL) * option(IPPROTO_TCP, TCP_KEEPCNT), 15);
 }
 
 // On most machines localhost is ::1 and 127.0.0.1, and nobody listens on the first.

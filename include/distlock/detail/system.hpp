@@ -7,6 +7,8 @@
 #include <ctime>
 
 #include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <pthread.h>
 #include <sys/random.h>
@@ -28,6 +30,13 @@ inline constexpr clockid_t lease_time = CLOCK_MONOTONIC;
 inline constexpr bool signals_end_recv = true;
 #else
 inline constexpr bool signals_end_recv = false;
+#endif
+
+/// The socket option for how long a TCP connection is idle before the first keepalive probe.
+#ifdef __APPLE__
+inline constexpr int idle_before_probes = TCP_KEEPALIVE;
+#else
+inline constexpr int idle_before_probes = TCP_KEEPIDLE;
 #endif
 
 inline timespec in_timespec(std::chrono::nanoseconds time) noexcept {

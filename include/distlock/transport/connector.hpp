@@ -109,6 +109,21 @@ private:
         return true;
     }
 
+    /// Keepalive probes (tcp(7)) keep a NAT or a firewall from forgetting an idle connection, and close one that has died before a lock needs it.
+    /// The times are those of hiredis' redisEnableKeepAlive().
+    static void set_tcp_options(const socket& of) noexcept {
+        const auto set = [&](int level, int name, int value) {
+            ::setsockopt(of.descriptor(), level, name, &value, sizeof value);
+        };
+        constexpr int idle_seconds = 15;
+        constexpr int probes = 3;
+        set(IPPROTO_TCP, TCP_NODELAY, 1);
+        set(SOL_SOCKET, SO_KEEPALIVE, 1);
+        set(IPPROTO_TCP, on_this_system::idle_before_probes, idle_seconds);
+        set(IPPROTO_TCP, TCP_KEEPINTVL, idle_seconds / probes);
+        set(IPPROTO_TCP, TCP_KEEPCNT, probes);
+    }
+
     void begin_next(std::string& why) {
         const auto& address = addresses_[(first_ + next_) % addresses_.size()];
         const int family = address.get()->sa_family;
@@ -129,8 +144,7 @@ private:
             return;
         }
         if (family != AF_UNIX) {
-            const int on = 1;
-            ::setsockopt(made.descriptor(), IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+            set_tcp_options(made);
         }
         why = std::generic_category().message(ETIMEDOUT);
         attempts_.push_back(std::move(made));
