@@ -39,10 +39,17 @@ TEST_F(ReleaseTimer, stops_when_the_last_key_has_expired_unless_it_is_told_to_go
     timer.end(start + 29s, false, false);
     EXPECT_NE(timer.due(), never);
     timer.begin(start + 30s);
-    timer.end(start + 30s, false, false);
+    timer.end(start + 30s, true, false);
     EXPECT_EQ(timer.due(), never);
     timer.end(start + 30s, true, true);
     EXPECT_NE(timer.due(), never);
+}
+
+TEST_F(ReleaseTimer, goes_on_slowly_while_a_release_is_not_through) {
+    timer.expect(start, 30s, 1s);
+    timer.begin(start + 1h);
+    timer.end(start + 1h, false, false);
+    EXPECT_EQ(timer.due(), start + 1h + 500ms) << "the attempt that it undoes may still arrive";
 }
 
 TEST_F(ReleaseTimer, keeps_tries_short_until_the_release_of_a_short_lease_is_through) {

@@ -518,17 +518,18 @@ TEST_F(RenewalRounds, settle_releases_twice_a_second_until_their_leases_end) {
     EXPECT_EQ(server.settlings, (times{600, 1100, 1600, 2100}));
 }
 
-TEST_F(RenewalRounds, try_to_settle_a_release_ten_times_a_second_for_a_ttl) {
+TEST_F(RenewalRounds, try_to_settle_a_release_ten_times_a_second_for_a_ttl_and_then_twice_a_second) {
     server.settles = false;
     auto& a = add("a", {.ttl = 900ms});
     run_until(89ms);
     remove(a);
-    run_until(5s);
-    EXPECT_EQ(server.settlings, (times{589, 689, 789, 889, 989}));
+    run_until(2s);
+    server.settles = true;
+    run_until(1min);
+    EXPECT_EQ(server.settlings, (times{589, 689, 789, 889, 989, 1489, 1989, 2489}));
 }
 
-TEST_F(RenewalRounds, try_to_settle_the_release_of_an_adopted_lease_for_as_long_as_it_may_last) {
-    server.settles = false;
+TEST_F(RenewalRounds, look_after_the_release_of_an_adopted_lease_for_as_long_as_it_may_last) {
     auto& a = add("a", {.ttl = 900ms});
     leases.front().held.adopt(manual_clock::now(), manual_clock::now(), 900ms, 3s);
     remove(a);

@@ -163,7 +163,8 @@ TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {
         return words[0] == "CLUSTER" ? old_map : "-CLUSTERDOWN The cluster is down\r\n";
     };
     master = 5;
-    EXPECT_FALSE(is_served());
+    lock.entrust(del, no_deadline, ec);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"})) << "no other command may follow";
     EXPECT_TRUE(is_served());
 }
 

@@ -202,6 +202,29 @@ TEST_F(QuestionQueue, a_refused_release_goes_out_again_at_once_if_the_refusal_is
     EXPECT_EQ(send(), "") << "but not again and again";
 }
 
+TEST_F(QuestionQueue, a_refused_release_goes_out_again_when_the_server_takes_another_write) {
+    const auto refusal = reply::error("NOREPLICAS Not enough good replicas to write.");
+    const auto try_a_lock = [&](const reply& answer) {
+        ask({"SET", "other", "token", "NX"})->takes_a_lock = true;
+        send();
+        EXPECT_TRUE(hear(answer));
+    };
+    release();
+    const auto octets = send();
+    EXPECT_TRUE(hear(refusal));
+    ping();
+    try_a_lock(refusal);
+    release();
+    send();
+    EXPECT_TRUE(hear(reply::integer(0))); // its key was gone, so it has written nothing
+    EXPECT_EQ(send(), "");
+    try_a_lock(reply::status("OK"));
+    EXPECT_EQ(send(), octets);
+    EXPECT_TRUE(hear(refusal));
+    try_a_lock(reply::status("OK"));
+    EXPECT_EQ(send(), "") << "not with each write: the refusal may be about its key";
+}
+
 TEST_F(QuestionQueue, a_release_without_the_right_to_run_scripts_is_given_up_after_a_minute) {
     const auto given_back = release();
     for (const auto waited : {0s, 59s}) {

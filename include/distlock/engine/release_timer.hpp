@@ -9,7 +9,7 @@
 namespace distlock::detail {
 
 /// Tells a watchdog when to look for releases that have failed, and how long it may try to send them. A connection repeats such a release with its
-/// next command. There may be no next command, so the watchdog tries too, until the key has expired.
+/// next command. There may be no next command, so the watchdog tries too.
 class release_timer {
 public:
     using time_point = lease_clock::time_point;
@@ -39,6 +39,8 @@ public:
         // Look again even if nothing is left: a release may fail seconds after it began, and another master may take over.
         if (now < last_expiry_ || goes_on) {
             due_ = std::min(due_, now + (are_settled ? usual_pause : short_pause));
+        } else if (!are_settled) { // an attempt that a partition holds up takes the key when it arrives, however late
+            due_ = std::min(due_, now + usual_pause);
         }
     }
 

@@ -331,7 +331,15 @@ private:
             }
             const auto said = redirection(answer, *to);
             if (!said) {
-                return answer;
+                // A node that was removed from its cluster may go on running, and says CLUSTERDOWN instead of MOVED.
+                const bool may_be_out = i == 0 && answer.is_error() && protocol::has_code(answer.text(), "CLUSTERDOWN");
+                const auto* const other =
+                    may_be_out ? here().master_of(*slot, deadline, stop, reason_, refusal_) : nullptr;
+                if (other == nullptr || other == to) {
+                    return answer;
+                }
+                to = other;
+                continue;
             }
             to = &here().at(said->to);
             if (said->is_ask) {

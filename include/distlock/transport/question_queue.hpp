@@ -66,8 +66,7 @@ public:
 
     /// Queues all releases again that the server has refused, if the last of them was sent more than 100 ms ago.
     void repeat_refused(time_point now) noexcept {
-        constexpr std::chrono::milliseconds moment{100};
-        if (now - refused_at_ > moment) {
+        if (now - refused_at_ > between_repetitions) {
             unsent_.append(std::move(refused_));
         }
     }
@@ -130,6 +129,9 @@ public:
             whose->sent_at = {};
             unsent_.push_back(std::move(whose));
             return true;
+        }
+        if (whose->is_release ? whose->coming.is_integer(1) : whose->takes_a_lock && !whose->coming.is_error()) {
+            note_write(now);
         }
         if (whose->is_release) {
             refusal_ = whose->coming.is_error() ? protocol::temporary_code(whose->coming.text()) : std::string_view{};
@@ -230,6 +232,16 @@ public:
     }
 
 private:
+    static constexpr std::chrono::milliseconds between_repetitions{100};
+
+    /// The server takes writes again, and no other command may follow. But a refusal may be about one key, so not every write repeats the releases.
+    void note_write(time_point now) noexcept {
+        if (!refused_.empty() && now - hurried_at_ > between_repetitions) {
+            hurried_at_ = now;
+            unsent_.append(std::move(refused_));
+        }
+    }
+
     void settle(handle which, std::error_code ec, const words& why) noexcept {
         which->settle(ec, why, monitor_);
         which->was_freed.store(true, std::memory_order_release);
@@ -328,6 +340,7 @@ private:
     std::size_t gone_ = 0;
     time_point moved_at_{};
     time_point refused_at_{};
+    time_point hurried_at_{}; // see note_write()
 };
 
 } // namespace distlock::detail
