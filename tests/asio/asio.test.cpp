@@ -883,7 +883,8 @@ TEST_F(asio_test, KeepsItsLocksWhenTheProcessForks) {
                   lock->async_lock(callback{[&](std::error_code ec) { met = ec; }});
                   io.restart();
                   io.run();
-                  if (met != errc::invalid_argument || lock->owns_lock()) {
+                  if (met != errc::invalid_argument || lock->owns_lock() ||
+                      lock->last_error().find("forked") == std::string::npos) {
                       return 1;
                   }
                   lock.reset();

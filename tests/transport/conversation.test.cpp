@@ -276,6 +276,20 @@ TEST_F(Conversation, says_why_it_cannot_connect) {
     EXPECT_EQ(asked->stream, 0U);
 }
 
+TEST_F(Conversation, an_attempt_to_connect_that_is_cut_short_does_not_hide_why_the_last_one_has_just_failed) {
+    for (const auto& [later, reason] : {std::pair{500ms, "refused"}, {5000ms, "still connecting"}}) {
+        start_over();
+        there.connecting = stream::progress::failed;
+        ASSERT_TRUE(wait(ask({"PING"})));
+        waiting_clock::time += later;
+        there.connecting = stream::progress::pending;
+        const auto asked = ask({"PING"});
+        ASSERT_FALSE(with->wait(*asked, bell, in(100ms)));
+        with->give_up(*asked);
+        EXPECT_EQ(*asked->reason, reason);
+    }
+}
+
 // A server that hangs finds the release behind the commands that it was sent before, when it continues.
 TEST_F(Conversation, a_release_goes_over_an_overdue_connection_before_that_is_closed) {
     ASSERT_TRUE(wait(ask({"PING"})));

@@ -138,7 +138,7 @@ TEST(HiredisReader, the_replies_behind_one_do_not_count_for_its_size) {
             }
         }
         EXPECT_EQ(replies, 2) << at_once;
-        EXPECT_EQ(reader.failure(), "the reply is too large") << at_once;
+        EXPECT_EQ(reader.failure(), "a reply on this connection is too large") << at_once;
     }
 }
 

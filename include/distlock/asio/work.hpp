@@ -8,6 +8,7 @@
 #include "distlock/asio/waiting_room.hpp"
 #include "distlock/clock.hpp"
 #include "distlock/detail/limits.hpp"
+#include "distlock/detail/message.hpp"
 #include "distlock/engine/hold.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
@@ -115,7 +116,11 @@ struct asio_work {
     template <class... Results>
     static void begin(const handle& its, const started<Results...>& op, const body<Results...>& what) {
         if (its->server->on->is_parents()) {
-            op->finish(errc::invalid_argument, nullptr, Results{}...);
+            const auto show = [its](bool /*is_unwanted*/) {
+                its->why = in_quotes(its->lock.key()) + ": a forked child has to make its own asio_pool";
+                return true;
+            };
+            op->finish(errc::invalid_argument, show, Results{}...);
             return;
         }
         op->unlocks_before = its->unlocks;

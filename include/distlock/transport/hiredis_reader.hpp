@@ -69,7 +69,7 @@ public:
         const std::unique_ptr<void, decltype(&freeReplyObject)> owned{raw, &freeReplyObject};
         const std::size_t behind = owned ? reader_->len - reader_->pos : 0;
         if (unread_ - behind > largest_) {
-            failure_ = "the reply is too large";
+            failure_ = "a reply on this connection is too large";
             return std::nullopt;
         }
         if (!owned) {
