@@ -27,7 +27,8 @@ namespace distlock {
 
 /// How a quorum waits for its masters.
 struct quorum_options {
-    /// A master that has not answered after this time counts as a vote against. Choose a small part of the ttl, but more than a round trip.
+    /// A master that has not answered after this time counts as a vote against. Choose a small part of the ttl, but more than a round trip,
+    /// also a slow one: if one answer in twenty comes later than this, a contended lock can stay idle for seconds.
     /// While a master is being connected to, it gets up to a second.
     std::chrono::milliseconds patience = std::chrono::milliseconds{100};
 };
