@@ -10,19 +10,20 @@ sed -n '/^```cpp$/,/^```$/{//!p;/^```$/q}' "$root/README.md" | sed "s/pool.hpp/$
 expect 'standard headers' "$(grep -cE '<(iostream|chrono|vector)>' "$folder/headers.cpp")" 3
 
 TIMEFORMAT='%3U'
-fastest() { # fastest <option> <program>: in ms, since the first call with these. Others may be busy, so only the fastest time says something.
-    local now best=$folder/$2$1
+took() { # took <option> <program>: in ms
+    local now
     now=$({ time "$compiler" -std=c++20 "$1" -I"$root/include" -c "$folder/$2.cpp" -o "$folder/out.o"; } 2>&1)
-    now=$((10#${now/./}))
-    [[ -e $best && $(<"$best") -lt $now ]] || echo "$now" >"$best"
-    cat "$best"
+    echo $((10#${now/./}))
 }
+# Compares sums. The fastest times would not do: the shorter job is likelier to fall into a quiet moment, and no later round could correct that.
 for limit in -O0:250 -O2:312; do
+    headers=0 program=0
     for round in {1..12}; do
-        headers=$(fastest "${limit%:*}" headers)
-        ratio=$((100 * $(fastest "${limit%:*}" program) / headers))
+        headers=$((headers + $(took "${limit%:*}" headers)))
+        program=$((program + $(took "${limit%:*}" program)))
+        ratio=$((100 * program / headers))
         ((round < 3 || ratio > ${limit#*:})) || break
     done
-    echo "${limit%:*}: $ratio % of the standard headers' $headers ms, after $round rounds"
+    echo "${limit%:*}: $ratio % of the standard headers' $((headers / round)) ms, after $round rounds"
     ((ratio <= ${limit#*:})) || fail "more than ${limit#*:} %"
 done

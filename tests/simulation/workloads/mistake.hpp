@@ -17,8 +17,9 @@ struct mistake {
     std::string_view workload;
     /// Empty if the mistake is in the headers, behind PLANTED(name) (mistakes_in_headers.cmake).
     planted_text in_scripts{};
-    /// Most mistakes are found within the first hundred seeds.
-    static constexpr std::uint64_t seeds = 1000;
+    /// Most mistakes are found within the first hundred seeds. The rarest shows in about one seed of 500, and any change to the library
+    /// reshuffles them.
+    static constexpr std::uint64_t seeds = 5000;
 };
 
 /// All mistakes that this program can plant.
