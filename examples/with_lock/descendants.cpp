@@ -2,6 +2,7 @@
 #include "descendants.hpp"
 
 #include <sys/prctl.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include <charconv>
@@ -96,6 +97,14 @@ void signal_descendants(std::initializer_list<int> signals, bool spares_with_loc
             }
         }
     }
+}
+
+bool has_children() {
+    pid_t ended = 0;
+    do {
+        ended = waitpid(-1, nullptr, WNOHANG);
+    } while (ended > 0);
+    return ended == 0;
 }
 
 } // namespace with_lock

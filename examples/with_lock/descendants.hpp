@@ -13,4 +13,7 @@ void keep_descendants();
 /// `spares_with_lock`, not to those that run this same program.
 void signal_descendants(std::initializer_list<int> signals, bool spares_with_lock = false);
 
+/// Reaps all children that have ended, without waiting. Returns true if any are left.
+bool has_children();
+
 } // namespace with_lock

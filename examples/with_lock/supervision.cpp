@@ -151,8 +151,8 @@ void supervision::end_all() {
     const auto begun = lease_clock::now();
     const auto kill_at = std::min(begun + margin_ / 2, lease_.valid_until - margin_ / 2);
     const auto give_up_at = std::max(begun, kill_at) + 10s;
-    signal_descendants({SIGTERM, SIGCONT});      // a suspended process needs CONT to notice TERM
-    while (waitpid(-1, nullptr, WNOHANG) >= 0) { // until there is no child
+    signal_descendants({SIGTERM, SIGCONT}); // a suspended process needs CONT to notice TERM
+    while (has_children()) {
         const auto now = lease_clock::now();
         if (now >= kill_at) {
             // Again and again: some may have been forked meanwhile. An inner with_lock gets the time to release its lock.

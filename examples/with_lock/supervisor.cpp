@@ -86,7 +86,7 @@ int supervisor::wait() {
     if (WIFEXITED(status)) {
         return WEXITSTATUS(status);
     }
-    while (waitpid(-1, nullptr, WNOHANG) >= 0) {
+    while (has_children()) {
         signal_descendants({SIGKILL});
         usleep(10'000);
     }

@@ -211,36 +211,40 @@ signals)
     ends 'a command beside a suspended with_lock' 0 'it ran out while with_lock was suspended'
 
     # What the command was waiting for does not go on without it.
-    start job -- sh -c "sleep 30 & echo \$! >'$folder/child'; wait"
-    eventually there child
+    start_with_child() { # <what the command does first>
+        rm -f "$folder/child"
+        start job -- sh -c "$1; sleep 30 & echo \$! >'$folder/child'; wait; wait"
+        eventually there child
+    }
+    ends_with_child() {
+        ends "$1" 143
+        gone "$(<"$folder/child")" || fail "the child of $1 goes on without the lock"
+    }
+    start_with_child :
     kill -TERM "$pid"
-    ends 'a command that TERM has ended' 143
-    gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
+    ends_with_child 'a command that TERM has ended'
 
-    rm "$folder/child"
-    start job -- sh -c "trap 'exit 143' TERM; sleep 30 & echo \$! >'$folder/child'; wait"
-    eventually there child
+    start_with_child "trap 'exit 143' TERM"
     kill -TERM "$pid"
-    ends 'a command that has answered TERM with its exit code' 143
-    gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
+    ends_with_child 'a command that has answered TERM with its exit code'
 
-    rm "$folder/child"
-    start job -- sh -c "trap 'echo >\"$folder/termed\"' TERM; trap 'exit 143' HUP; sleep 30 & echo \$! >'$folder/child'; wait; wait"
-    eventually there child
+    start_with_child "trap 'echo >\"$folder/termed\"' TERM; trap 'exit 143' HUP"
     kill -TERM "$pid"
     eventually there termed
     kill -HUP "$pid"
-    ends 'a command that has answered TERM only after another signal' 143
-    gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
+    ends_with_child 'a command that has answered TERM only after another signal'
+
+    # With a pause after each child that has ended, with_lock would give up before the last one.
+    start_with_child 'for _ in $(seq 1100); do sleep 60 & done'
+    kill -TERM "$pid"
+    ends_with_child 'a command with many children'
+    expect 'the message about many children' "$(<"$folder/err")" ''
 
     # A signal to the whole process group, as from a terminal, can end the command before with_lock has passed it on.
-    rm "$folder/child"
-    start job -- sh -c "trap 'exit 143' TERM; sleep 30 & echo \$PPID \$\$ >'$folder/group'; echo \$! >'$folder/child'; wait"
-    eventually there child
+    start_with_child "trap 'exit 143' TERM; echo \$PPID \$\$ >'$folder/group'"
     read -ra group <"$folder/group"
     kill -TERM "${group[@]}"
-    ends 'a command that has got TERM directly' 143
-    gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
+    ends_with_child 'a command that has got TERM directly'
 
     is_stopped() { [[ $(<"/proc/$(<"$folder/child")/status") == *'T (stopped)'* ]]; }
     for signal in TERM HUP; do
