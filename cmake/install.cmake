@@ -36,7 +36,7 @@ set(requires "Requires: hiredis")
 if(OPENSSL_FOUND)
     string(APPEND requires ", openssl")
 endif()
-if(BUILD_SHARED_LIBS) # a shared library records its own dependencies
+if(distlock_mutex_type STREQUAL SHARED) # a shared library records its own dependencies
     string(REPLACE : .private: requires "${requires}")
 endif()
 configure_file(cmake/distlock-mutex.pc.in distlock-mutex.pc @ONLY)

@@ -166,6 +166,7 @@ if(WAY MATCHES "^(installed|subdirectory)$")
     file(STRINGS ${SCRATCH}/old/compile_commands.json command REGEX "command.*/distlock/mutex[.]cpp")
     string(REGEX MATCHALL "-std=[^ ]+" standards "${command}")
     expect("c[+][+]11.*c[+][+]2.$" "${standards}")
+    run(${CMAKE_COMMAND} -D DISTLOCK_INSTALL=ON ${SCRATCH}/old) # does not make distlock::mutex a shared library either
 endif()
 
 if(WAY STREQUAL "installed")
