@@ -14,7 +14,8 @@ namespace distlock {
 enum class errc {
     /// The server could not be reached, and nothing was sent: the command was NOT carried out.
     unreachable = 1,
-    /// The command was sent and no answer came: it MAY have been carried out. The lock has then tried to undo it.
+    /// The command was sent and no answer came: it MAY have been carried out. The lock has then tried to undo it. Also if the server refuses
+    /// to undo something, such as a waiter's place in line; the message then contains the server's text.
     unknown_outcome,
     /// The server answered with an error (NOAUTH, NOPERM, READONLY, OOM, WRONGTYPE, ...): the command was not carried
     /// out. The message contains the server's text.

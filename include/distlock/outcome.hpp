@@ -14,7 +14,8 @@ enum class release_outcome : std::uint8_t {
     expired,
     /// The key holds another owner's token, and was left alone.
     taken,
-    /// The server has not answered. Call release() again, or let the ttl free the key.
+    /// With an error code: the server has not answered. Call release() again, or let the ttl free the key. Without one: only the second try was
+    /// answered, and the lease had run out by then. The key is not ours any more, but nobody can tell whether the first try has freed it.
     unknown,
 };
 

@@ -57,6 +57,14 @@ TEST_F(EvalIfHeld, the_servers_no_is_a_loss_and_not_held) {
     expect_release(taken());
 }
 
+TEST_F(EvalIfHeld, may_have_run_if_a_proxy_has_got_no_answer) {
+    redis.expect_any("EVAL").answers(reply::error("upstream failure"));
+    EXPECT_TRUE(lock.eval_if_held("return 1", {}, {}, ec).is_nil());
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_TRUE(lock.owns_lock());
+    expect_release();
+}
+
 TEST_F(EvalIfHeld, the_servers_no_tells_gone_from_taken) {
     redis.expect_any("EVAL").answers(reply::error("DISTLOCKNOTHELD expired"));
     EXPECT_THROW(lock.eval_if_held("return 1"), std::system_error);

@@ -85,8 +85,12 @@ TEST(ServerErrors, a_refused_release_is_repeated_unless_it_can_never_succeed) {
     for (const auto* const text : {"READONLY a replica", "MISCONF no disk", "MOVED 1 n:1"}) {
         EXPECT_TRUE(may_release_later(text, 24h)) << text;
     }
-    EXPECT_TRUE(may_release_later("NOPERM no", 59s));
-    EXPECT_FALSE(may_release_later("NOPERM no", 60s));
+    for (const auto* const text :
+         {"NOPERM no", "ERR The user executing the script can't run this command or subcommand",
+          "ERR ACL failure in script: User u has no permissions to run the 'get' command"}) {
+        EXPECT_TRUE(may_release_later(text, 59s)) << text;
+        EXPECT_FALSE(may_release_later(text, 60s)) << text;
+    }
     EXPECT_FALSE(may_release_later("WRONGTYPE a list", 0s));
     EXPECT_FALSE(may_release_later("CROSSSLOT two slots", 0s));
 }

@@ -468,7 +468,25 @@ TEST_F(Refusals, ASortedSetOfChecksumsIsNotTakenForExpiredReaders) {
     std::error_code ec;
     EXPECT_FALSE(lock.try_lock_for(20s, ec));
     EXPECT_EQ(ec, errc::refused);
+    EXPECT_FALSE(lock_type(conn, "k").try_lock(ec));
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_FALSE(inspect(conn, "k", ec));
+    EXPECT_EQ(ec, errc::refused);
     EXPECT_EQ(number({"ZCARD", "k"}), 2);
+    ask({"DEL", "k"});
+}
+
+TEST_F(Refusals, AHolderIsFoundBehindAnyNumberOfReleasedOnes) {
+    const std::string token(32, 'a');
+    ask({"ZADD", "k", "9000000000000", token});
+    for (int i = 1000; i < 1250; ++i) {
+        ask({"ZADD", "k", "9000000000001", "released." + token.substr(4) + std::to_string(i)});
+    }
+    ask({"EXPIRE", "k", "3600"});
+    hiredis_connection conn{server().url_unix()};
+    EXPECT_EQ(inspect(conn, "k").value_or(lock_info{}).token, token);
+    ask({"ZREM", "k", token});
+    EXPECT_EQ(inspect(conn, "k").value_or(lock_info{}).token, "released");
     ask({"DEL", "k"});
 }
 

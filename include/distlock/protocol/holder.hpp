@@ -20,19 +20,25 @@ struct holder {
 
     // KEYS[1] the lock. Returns {value, PTTL}, {false, -2} if there is no such key, or the error of GET. If several clients hold the lock
     // together, the value is the token whose lease ends last, or "released" if only a min_hold is left of them. The value is cut, so that
-    // another program's large string under this name does not become a large reply.
+    // another program's large string under this name does not become a large reply. A sorted set is recognised as in line_script.hpp.
     static constexpr script ask_script{R"(local held = redis.pcall('get', KEYS[1])
 if type(held) == 'table' then
-  local all = redis.pcall('zrange', KEYS[1], -100, -1)
-  local one = (all[1] or ''):gsub('^released%.', '') .. '|'
+  local first = redis.pcall('zrange', KEYS[1], 0, 0, 'withscores')
+  local one = (first[1] or ''):gsub('^released%.', '') .. '|'
   if one:find(('%x'):rep(32) .. '|') ~= 1 or redis.call('pttl', KEYS[1]) < 0 then return held end
+  if tonumber(first[2]) < redis.call('time')[1] * 500 then return held end
   held = 'released'
-  for _, each in ipairs(all) do
-    if each:sub(1, 9) ~= 'released.' then held = each end
-  end
+  local last = -1
+  repeat
+    local some = redis.call('zrange', KEYS[1], last - 99, last)
+    for _, each in ipairs(some) do
+      if each:sub(1, 9) ~= 'released.' then held = each end
+    end
+    last = last - 100
+  until held ~= 'released' or #some < 100
 end
 return {held and string.sub(held, 1, 512), redis.call('pttl', KEYS[1])})",
-                                       "b73f2e196ce8c7e46fc956252bb389d1b55fc796"};
+                                       "17add722c73f5d202c258b0f4b6c38044723ebc3"};
 
     static void ask(command& out, std::string_view key) { out.call(ask_script, {key}); }
 
