@@ -106,9 +106,9 @@ TEST_F(RedisLock, scoped_lock_and_std_lock_over_two) {
 TEST_F(RedisLock, an_unlock_that_releases_nothing_does_not_end_a_round_of_std_lock) {
     auto& order = detail::per_thread<detail::lock_order>();
     for (const auto* const key : {"z", "k"}) {
-        order.note_busy(key);
-        order.note_unlock();
-        order.begin_round(key, {});
+        order.note_busy<manual_clock>(key);
+        order.note_unlock<manual_clock>();
+        order.begin_round<manual_clock>(key, {});
     }
     blocking_lock first{redis, "k", {.ttl = 10s}};
     redis.expect(set(capture(token)));

@@ -152,7 +152,8 @@ public:
     void lock() { acquire(std::numeric_limits<double>::max()); } // with -ffast-math, infinity is undefined
 
     /// Tries once, without waiting. Returns false if somebody else has the mutex, or if another thread is just asking the server for it. Problems with
-    /// the server are errors. Inside std::lock it may wait for up to a second, once that has had to start over twice.
+    /// the server are errors. Inside std::lock it may wait for up to a second, once that has had to start over twice. So
+    /// it may in a loop of your own that does what std::lock does, with pauses of less than a second.
     bool try_lock() { return acquire(0); }
 
     /// Waits for `wait` at most. Returns false if somebody else had the mutex all that time.

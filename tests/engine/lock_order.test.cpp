@@ -28,7 +28,7 @@ protected:
     LockOrder() { test::manual_clock::reset(); }
 
     void lock(std::string_view key, lease_clock::duration left = 30s) {
-        order.begin_round(key, source.get_token());
+        order.begin_round<test::manual_clock>(key, source.get_token());
         order.note_taken<test::manual_clock>(taken_lock{key, left});
     }
     /// These two return how long the try may wait.
@@ -39,14 +39,14 @@ protected:
     }
     lease_clock::duration misses(std::string_view key) {
         const auto time = order.begin_try(key, test::manual_clock::now());
-        order.note_busy(key);
+        order.note_busy<test::manual_clock>(key);
         return time;
     }
     /// A round of std::lock that fails.
     lease_clock::duration round(std::string_view first, std::string_view busy) {
         lock(first);
         const auto time = misses(busy);
-        order.note_unlock();
+        order.note_unlock<test::manual_clock>();
         return time;
     }
     void chase() {
@@ -95,7 +95,7 @@ TEST_F(LockOrder, forgets_the_chase_if_a_round_never_ends) {
     test::manual_clock::advance(2s);
     gets("c");
     misses("d");
-    order.note_unlock();
+    order.note_unlock<test::manual_clock>();
     EXPECT_EQ(round("d", "b"), 0s);
 }
 
@@ -103,7 +103,7 @@ TEST_F(LockOrder, begins_anew_with_the_next_std_lock) {
     chase();
     lock("a");
     gets("b");
-    order.note_unlock();
+    order.note_unlock<test::manual_clock>();
     chase();
     EXPECT_EQ(round("a", "b"), 32ms);
 }
@@ -113,7 +113,7 @@ TEST_F(LockOrder, does_not_wait_in_the_tries_that_follow_a_std_lock) {
     lock("a");
     gets("b");
     EXPECT_EQ(misses("a"), 0s);
-    order.note_unlock();
+    order.note_unlock<test::manual_clock>();
     EXPECT_EQ(round("a", "b"), 0s);
 }
 
@@ -127,15 +127,35 @@ TEST_F(LockOrder, does_not_take_a_try_before_each_lock_for_a_chase) {
     for (const auto* const key : {"b", "a", "b", "a", "b"}) {
         EXPECT_EQ(misses(key), 0s);
         lock(key);
-        order.note_unlock();
+        order.note_unlock<test::manual_clock>();
     }
 }
 
 TEST_F(LockOrder, forgets_the_chase_with_the_first_try_after_an_unlock) {
     chase();
     lock("a");
-    order.note_unlock();
+    order.note_unlock<test::manual_clock>();
     EXPECT_EQ(misses("b"), 0s);
+}
+
+TEST_F(LockOrder, does_not_take_a_thread_that_works_or_rests_between_its_rounds_for_a_chase) {
+    for (const bool rests : {false, true}) {
+        for (int i = 0; i < 6; ++i) {
+            lock(i % 2 == 0 ? "a" : "b");
+            EXPECT_EQ(misses(i % 2 == 0 ? "b" : "a"), 0s);
+            test::manual_clock::advance(rests ? 0ms : 1001ms);
+            order.note_unlock<test::manual_clock>();
+            test::manual_clock::advance(rests ? 1001ms : 0ms);
+        }
+    }
+}
+
+TEST_F(LockOrder, follows_a_chase_whose_unlocks_take_a_second_each) {
+    chase();
+    test::manual_clock::advance(1s);
+    order.note_unlock<test::manual_clock>();
+    test::manual_clock::advance(1s);
+    EXPECT_EQ(round("a", "b"), 32ms);
 }
 
 TEST_F(LockOrder, varies_the_waits_against_the_order) {

@@ -27,8 +27,10 @@ public:
     using time_point = lease_clock::time_point;
 
     /// Called before lock(), which begins a round.
+    template <class Clock>
     void begin_round(std::string_view key, const std::stop_token& stop) {
         taken_.clear();
+        note_step<Clock>();
         if (!std::exchange(has_unlocked_, false) || key != busy_) { // not the next round of a std::lock
             wanted_.clear();
             time_ = shortest;
@@ -72,13 +74,17 @@ public:
     }
 
     /// Called when try_lock() has returned false, which ends the round.
+    template <class Clock>
     void note_busy(std::string_view key) {
+        stepped_at_ = Clock::now();
         taken_.clear();
         has_unlocked_ = false;
         busy_ = key;
     }
     /// Called by unlock(), which ends the round too. It tells std::lock from a program that tries a lock before it waits for it.
+    template <class Clock>
     void note_unlock() noexcept {
+        note_step<Clock>();
         taken_.clear();
         has_unlocked_ = true;
     }
@@ -91,6 +97,18 @@ private:
         return std::ranges::find(keys, key) != keys.end();
     }
 
+    /// After a busy key, std::lock unlocks and locks without a pause. A thread that works or rests in between is doing something else.
+    template <class Clock>
+    void note_step() noexcept {
+        if (!busy_.empty()) {
+            const auto now = Clock::now();
+            if (now - std::exchange(stepped_at_, now) > longest) { // an unlock() may take a few round trips
+                busy_.clear();
+            }
+        }
+    }
+
+    time_point stepped_at_{};
     std::string busy_;                // the key that ended the last round
     bool has_unlocked_ = false;       // since then
     std::vector<std::string> wanted_; // keys that began a round after they had ended the one before

@@ -32,7 +32,7 @@ public:
     void lock(std::error_code& ec) { lock(std::stop_token{}, ec); }
     void lock(const std::stop_token& stop) {
         auto& order = per_thread<lock_order>();
-        order.begin_round(self().key(), stop);
+        order.template begin_round<Clock>(self().key(), stop);
         acquire_or_throw("lock", {}, stop);
         order.template note_taken<Clock>(self());
     }
@@ -48,7 +48,7 @@ public:
         if (!limit.waits || trouble) {
             acquired = acquire_or_throw("try_lock", wait_limit::once(), stop);
         }
-        acquired ? order.template note_taken<Clock>(self()) : order.note_busy(self().key());
+        acquired ? order.template note_taken<Clock>(self()) : order.template note_busy<Clock>(self().key());
         return acquired;
     }
     bool try_lock(std::error_code& ec) { return self().acquire(wait_limit::once(), {}, ec, nullptr); }
@@ -91,7 +91,7 @@ protected:
     ~lockable() = default;
 
     /// To be called by unlock().
-    static void note_unlock() noexcept { per_thread<lock_order>().note_unlock(); }
+    static void note_unlock() noexcept { per_thread<lock_order>().template note_unlock<Clock>(); }
 
 private:
     Lock& self() noexcept { return static_cast<Lock&>(*this); }
