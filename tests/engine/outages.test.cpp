@@ -33,8 +33,8 @@ protected:
     detail::outages<clock> it{"name"};
 };
 
-TEST_F(Outages, count_if_they_last_for_three_quarters_of_a_wait_and_20_ms_or_for_a_second_without_a_wait) {
-    for (const auto& [wait, shortest] : {std::pair{400ms, 300ms}, {4ms, 20ms}, {0ms, 1000ms}}) {
+TEST_F(Outages, count_if_they_last_for_three_quarters_of_a_wait_and_20_ms_or_for_a_second) {
+    for (const auto& [wait, shortest] : {std::pair{400ms, 300ms}, {4ms, 20ms}, {0ms, 1000ms}, {12000ms, 1000ms}}) {
         lock.since = clock::now() - shortest;
         EXPECT_TRUE(covers(wait));
         lock.since = clock::now() - shortest + 1ns;
@@ -53,6 +53,25 @@ TEST_F(Outages, may_consist_of_several_calls_but_not_of_one_that_failed_long_ago
     it.note(clock::now(), false, {}, {});
     EXPECT_FALSE(covers(400ms));
     EXPECT_TRUE(it.describe().starts_with("name: "));
+}
+
+TEST_F(Outages, go_on_if_the_next_call_gets_no_answer_either) {
+    it.note(clock::now(), false, errc::unreachable, "first");
+    manual_clock::advance(3s);
+    lock.since = clock::now() - 3ms;
+    EXPECT_TRUE(covers(10ms));
+    lock.since = clock::now() + 1ms;
+    EXPECT_FALSE(covers(10ms)) << "a far server's answer is not due yet";
+}
+
+TEST_F(Outages, are_over_a_second_after_the_last_call_that_failed) {
+    const auto asked = clock::now();
+    manual_clock::advance(3s);
+    it.note(asked, false, errc::unknown_outcome, "at its very end");
+    manual_clock::advance(999ms);
+    EXPECT_TRUE(covers(4s));
+    manual_clock::advance(1ms);
+    EXPECT_FALSE(covers(4s));
 }
 
 } // namespace

@@ -65,7 +65,7 @@ public:
     }
 
     /// Called by a thread that came at `begun`, and gives up before it is its turn. Returns true if `lock` has had no useful answer for three quarters
-    /// of that time, and for at least 20 ms. If the caller did not wait, it must have had none for a second, because a distant server may just be slow.
+    /// of that time and at least 20 ms, or for a second. If the caller did not wait, only the second counts, because a distant server may just be slow.
     ///
     /// An answer may be on its way. So this blocks for as long as any other wait does for its last answer.
     template <class Lock>
@@ -76,14 +76,15 @@ public:
             constexpr std::chrono::milliseconds moment{5};
             const auto ended = Clock::now();
             // Not the whole wait, because threads that come together do not ask together.
-            const auto long_ago =
-                std::min(begun + (ended - begun) / 4, ended - (has_waited ? shortest_outage : certain_outage));
+            const auto long_ago = std::clamp(begun + (ended - begun) / 4, ended - certain_outage,
+                                             ended - (has_waited ? shortest_outage : certain_outage));
             for (auto now = ended; !stop.stop_requested(); now = Clock::now()) {
                 const auto unanswered = lock.unanswered_since();
                 if (failing_since_.load() <= long_ago && failed_at_.load() > long_ago) {
                     return true;
                 }
-                if (unanswered > long_ago) {
+                // If the calls before this one have failed, its first answer shows whether the outage is over.
+                if (unanswered > (failing_since_.load() <= long_ago ? now : long_ago)) {
                     return false;
                 }
                 if (now - ended >= shortest_exchange || now - unanswered >= certain_outage) {
