@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
+#include "distlock/detail/errand.hpp"
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/no_connection.hpp"
 #include "distlock/engine/exchange.hpp"
@@ -112,6 +113,9 @@ private:
         typename Clock::thread start() {
             if constexpr (detail::runs_function<typename Clock::thread>) {
                 return typename Clock::thread{[](void* self) -> void* {
+                                                  if constexpr (std::same_as<Clock, lease_clock>) {
+                                                      detail::keeps_deadlines = true;
+                                                  }
                                                   static_cast<core*>(self)->rounds.run();
                                                   return nullptr;
                                               },

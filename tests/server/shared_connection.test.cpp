@@ -117,6 +117,23 @@ TEST_F(SharedConnection, a_release_without_an_answer_is_carried_out_later) {
     EXPECT_EQ(lock.release(ec), release_outcome::released);
 }
 
+TEST_F(SharedConnection, a_refused_release_is_repeated_by_a_command_that_blocks) {
+    redis_server own;
+    auto admin = own.connect_admin();
+    hiredis_connection redis{own.url_unix()};
+    lock_type lock{redis, "k", {.ttl = 1h}};
+    lock.lock();
+    admin.command({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    lock.unlock();
+    EXPECT_EQ(lock.last_release(), release_outcome::unknown);
+    admin.command({"CONFIG", "SET", "min-replicas-to-write", "0"});
+    EXPECT_TRUE(eventually([&] {
+        std::error_code ec;
+        redis.await(std::array<std::string_view, 3>{"BLPOP", "jobs", "0.01"}, lease_clock::now() + 1s, ec);
+        return !admin.exists("k");
+    }));
+}
+
 TEST_F(SharedConnection, a_stop_is_heard_while_the_server_hangs) {
     redis_server hanging;
     hiredis_connection redis{hanging.url_unix(), {.connect_timeout = 20s, .command_timeout = 20s}};

@@ -581,5 +581,53 @@ TEST_F(Watchdog, a_renewal_that_it_has_given_up_does_not_prevent_a_hand_over_for
     EXPECT_NE(lock.detach(ec), "") << lock.last_error();
 }
 
+/// A `credentials` function that hangs for as long as the test wants.
+struct token_service {
+    std::atomic<bool> hangs{false};
+    std::atomic<int> calls{0};
+    std::atomic<int> callers{0};
+
+    hiredis_options options() {
+        return {.connect_timeout = 200ms, .credentials = [this] {
+                    ++calls;
+                    ++callers;
+                    eventually([this] { return !hangs; }, 2 * patience);
+                    --callers;
+                    return credentials{};
+                }};
+    }
+};
+
+TEST_F(Watchdog, reports_a_loss_while_its_credentials_hang) {
+    token_service service;
+    std::jthread later;
+    {
+        watchdog_type stuck{url, service.options()};
+        service.hangs = true;
+        lock_type lock{redis, "k", {.ttl = 900ms, .watchdog = &stuck, .observe = &seen}};
+        lock.lock();
+        EXPECT_TRUE(told());
+        EXPECT_EQ(service.calls, 1) << "each try must not start another thread";
+        later = std::jthread{[&] {
+            eventually([&] { return !service.hangs; }, 100ms);
+            service.hangs = false;
+        }};
+    }
+    EXPECT_EQ(service.callers, 0) << "the function must not outlive its connection";
+}
+
+TEST_F(Watchdog, renews_with_credentials_that_come_late) {
+    token_service service;
+    watchdog_type slow{url, service.options()};
+    service.hangs = true;
+    lock_type lock{redis, "k", {.ttl = 9s, .watchdog = &slow}};
+    lock.lock();
+    lock.extend(6100ms); // so that a renewal is due at once
+    EXPECT_TRUE(eventually([&] { return slow.count().misses > 0; }));
+    service.hangs = false;
+    EXPECT_TRUE(eventually([&] { return slow.count().renewals > 0; }));
+    EXPECT_EQ(service.calls, 1);
+}
+
 } // namespace
 } // namespace distlock::test

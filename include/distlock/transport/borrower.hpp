@@ -76,6 +76,9 @@ public:
     /// The same, but waits for a connection until the deadline.
     reply block(std::span<const std::string_view> argv, time_point deadline, const std::stop_token& stop,
                 std::error_code& ec) {
+        if (common().is_behind()) { // a lost release goes with the next command, and this one uses another connection
+            common().finish(std::min(deadline, Clock::now() + longest_farewell));
+        }
         if (auto over = here().take(deadline, stop)) {
             return block_over(std::move(over), argv, deadline, stop, ec);
         }
@@ -225,6 +228,8 @@ public:
     }
     /// True if the last attempt to connect has failed, whichever lock made it.
     bool has_failed() { return common().has_failed(); }
+    /// When the latest reply has arrived, for whichever lock.
+    time_point heard_at() { return common().heard_at(); }
     /// Connects, sends and reads as far as that is possible without waiting.
     void go_on() { common().go_on(); }
     /// Waits until ready() or try_receive() of one of them may make progress, or until `until`, but never longer than 5 ms.

@@ -2,17 +2,17 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/errand.hpp"
 #include "distlock/detail/fork.hpp"
 #include "distlock/endpoint.hpp"
 
 #include <netdb.h>
-#include <pthread.h>
 #include <sys/socket.h>
 
 #include <algorithm>
 #include <chrono>
 #include <cstring>
-#include <memory>
+#include <optional>
 #include <string>
 #include <system_error>
 #include <utility>
@@ -44,11 +44,11 @@ public:
         }
         if (!process_.is_current()) { // the look-up thread only exists in the parent
             process_.renew();
-            question_ = nullptr;
+            question_.reset();
         }
         if (auto name = host.address(); name != name_) { // sentinels have named another master
             name_ = std::move(name);
-            question_ = nullptr;
+            question_.reset();
             known_.clear();
         }
         if (question_ && !known_.empty() && lease_clock::now() > takes_long_at_ + std::chrono::seconds{1}) {
@@ -57,7 +57,11 @@ public:
         }
         if (!question_) {
             try {
-                question_ = begin(host);
+                question_.emplace([of = endpoint{.host = host.host, .port = host.port}] {
+                    answer got;
+                    got.code = ask_system(of, 0, got.found);
+                    return got;
+                });
             } catch (const std::system_error& no_thread) {
                 why = "looking up " + host.host + ": " + no_thread.what();
                 return known_;
@@ -74,35 +78,26 @@ public:
         return known_;
     }
 
-    bool pending() const noexcept { return question_ != nullptr; }
+    bool pending() const noexcept { return question_.has_value(); }
 
 private:
-    /// Shared with the look-up thread, which may run longer than the connection exists.
-    struct question {
-        endpoint host;
-        lease_clock::monitor monitor{};
-        bool done = false;
+    struct answer {
         int code = 0;
         std::vector<socket_address> found{};
     };
 
     /// Returns false if the look-up is still running at `until`.
     bool take_answer(time_point until, std::string& why) {
-        question_->monitor.lock();
-        while (!question_->done && lease_clock::now() < until) {
-            question_->monitor.wait_until(until);
-        }
-        const bool done = question_->done;
-        question_->monitor.unlock();
-        if (!done) {
+        auto* const got = question_ ? question_->wait_until(until) : nullptr;
+        if (got == nullptr) {
             return false;
         }
-        const auto answered = std::exchange(question_, nullptr);
-        if (answered->code == 0) {
-            known_ = std::move(answered->found);
+        if (got->code == 0) {
+            known_ = std::move(got->found);
         } else {
-            why = ::gai_strerror(answered->code);
+            why = ::gai_strerror(got->code);
         }
+        question_.reset();
         return true;
     }
 
@@ -125,32 +120,9 @@ private:
         return code;
     }
 
-    static std::shared_ptr<question> begin(const endpoint& host) {
-        auto made = std::make_shared<question>();
-        made->host.host = host.host;
-        made->host.port = host.port;
-        const auto ask = [](void* raw) -> void* {
-            const std::unique_ptr<std::shared_ptr<question>> mine{static_cast<std::shared_ptr<question>*>(raw)};
-            auto& it = **mine;
-            std::vector<socket_address> found;
-            const int code = ask_system(it.host, 0, found);
-            it.monitor.lock();
-            it.code = code;
-            it.found = std::move(found);
-            it.done = true;
-            it.monitor.notify_all();
-            it.monitor.unlock();
-            return nullptr;
-        };
-        auto for_the_thread = std::make_unique<std::shared_ptr<question>>(made);
-        lease_clock::thread::run_detached(ask, for_the_thread.get());
-        for_the_thread.release(); // NOLINT(bugprone-unused-return-value): the thread owns it now
-        return made;
-    }
-
     process_mark process_{};
     std::string name_; // the host and port that the members below are about
-    std::shared_ptr<question> question_;
+    std::optional<errand<answer>> question_;
     time_point takes_long_at_{};
     std::vector<socket_address> known_;
 };

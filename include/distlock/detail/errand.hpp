@@ -1,0 +1,57 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/clock.hpp"
+
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <utility>
+
+namespace distlock::detail {
+
+/// True on a thread that has to keep its deadlines even if a function of the program hangs. A watchdog's does, because it reports losses.
+inline thread_local bool keeps_deadlines = false;
+
+/// Runs a call that has no deadline in a thread of its own, so that the caller can stop waiting for it. The call may outlive this object.
+template <class Result>
+class errand {
+public:
+    /// `call` must not throw. Throws std::system_error if the system cannot start another thread.
+    template <class Call>
+    explicit errand(Call call) {
+        struct job {
+            Call call;
+            std::shared_ptr<state> its;
+        };
+        const auto run = [](void* raw) -> void* {
+            const std::unique_ptr<job> mine{static_cast<job*>(raw)};
+            auto result = mine->call();
+            const std::lock_guard guard{mine->its->monitor};
+            mine->its->result = std::move(result);
+            mine->its->monitor.notify_all();
+            return nullptr;
+        };
+        auto made = std::make_unique<job>(job{std::move(call), its_});
+        lease_clock::thread::run_detached(run, made.get());
+        made.release(); // NOLINT(bugprone-unused-return-value): the thread owns it now
+    }
+
+    /// Returns the call's result, or nullptr if it is still running at `until`.
+    Result* wait_until(lease_clock::time_point until) const noexcept {
+        const std::lock_guard guard{its_->monitor};
+        while (!its_->result && lease_clock::now() < until) {
+            its_->monitor.wait_until(until);
+        }
+        return its_->result ? &*its_->result : nullptr;
+    }
+
+private:
+    struct state {
+        lease_clock::monitor monitor{};
+        std::optional<Result> result{};
+    };
+    std::shared_ptr<state> its_ = std::make_shared<state>();
+};
+
+} // namespace distlock::detail

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/clock.hpp"
+#include "distlock/detail/errand.hpp"
+#include "distlock/endpoint.hpp"
+
+#include <chrono>
+#include <exception>
+#include <functional>
+#include <optional>
+#include <string>
+#include <system_error>
+#include <utility>
+
+namespace distlock::detail {
+
+/// Calls hiredis_options::credentials for one connection. The function may hang, typically in the same outage that costs the leases. So a
+/// watchdog leaves it to another thread.
+class credentials_call {
+public:
+    using function = std::function<credentials()>;
+    struct result {
+        std::optional<credentials> got{};
+        std::string why_not{};
+        lease_clock::time_point at{};
+    };
+
+    credentials_call() = default;
+    /// A copy belongs to another connection, and makes its own calls.
+    /// @{
+    credentials_call(const credentials_call& /*other*/) noexcept {}
+    credentials_call& operator=(const credentials_call& /*other*/) noexcept { return *this; } // NOLINT(cert-oop54-cpp)
+    /// @}
+    /// Waits for a call that is running, because the program may destroy what the function refers to next.
+    ~credentials_call() {
+        if (running_) {
+            running_->wait_until(lease_clock::time_point::max());
+        }
+    }
+
+    /// Calls `what`, which must outlive this object, or goes on waiting for it. Returns nullopt if it is still running at `until`.
+    std::optional<result> go_on(const function& what, lease_clock::time_point until) {
+        constexpr std::chrono::seconds fresh{2}; // a watchdog comes back within a second
+        if (const auto* const old = running_ ? running_->wait_until({}) : nullptr;
+            old != nullptr && lease_clock::now() - old->at > fresh) {
+            running_.reset();
+        }
+        if (!running_ && keeps_deadlines) {
+            try {
+                running_.emplace([&what] { return call(what); });
+            } catch (const std::system_error&) {
+                // There is no thread for it. A notice that may be late is better than a lease that is lost for sure.
+            }
+        }
+        if (!running_) {
+            return call(what);
+        }
+        auto* const done = running_->wait_until(until);
+        if (done == nullptr) {
+            return std::nullopt;
+        }
+        auto taken = std::move(*done);
+        running_.reset();
+        return taken;
+    }
+
+private:
+    static result call(const function& what) {
+        result made;
+        try {
+            made.got = what();
+        } catch (const std::exception& error) {
+            made.why_not = error.what();
+        } catch (...) {
+            made.why_not = "the function has thrown";
+        }
+        made.at = lease_clock::now();
+        return made;
+    }
+
+    std::optional<errand<result>> running_;
+};
+
+} // namespace distlock::detail
