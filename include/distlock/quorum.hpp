@@ -5,6 +5,7 @@
 #include "distlock/connection.hpp"
 #include "distlock/detail/per_thread.hpp"
 #include "distlock/engine/ballot.hpp"
+#include "distlock/engine/quorum_patience.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/command.hpp"
 #include "distlock/reply.hpp"
@@ -27,9 +28,10 @@ namespace distlock {
 
 /// How a quorum waits for its masters.
 struct quorum_options {
-    /// A master that has not answered after this time counts as a vote against. Choose a small part of the ttl, but more than a round trip,
-    /// also a slow one: if one answer in twenty comes later than this, a contended lock can stay idle for seconds.
-    /// While a master is being connected to, it gets up to a second.
+    /// A master that has not answered after this time counts as a vote against. Choose a small part of the ttl, but more than a round trip.
+    /// For an extension, the time begins anew with each answer to an earlier command.
+    /// While a master is being connected to, it gets up to a second. If most masters miss a round and answer again within 0.5 s, as when packets
+    /// get lost, the quorum is five times as patient for the next 10 s, but not beyond 0.5 s.
     std::chrono::milliseconds patience = std::chrono::milliseconds{100};
 };
 
@@ -142,7 +144,7 @@ public:
     public:
         /// Uses the masters of `from`.
         explicit borrower(const quorum& from)
-            : detail::ballot<Conn, Clock>{from.masters_, from.options_.patience} {}
+            : detail::ballot<Conn, Clock>{from.masters_, from.patience_} {}
     };
 
 private:
@@ -179,6 +181,7 @@ private:
     }
 
     quorum_options options_;
+    std::shared_ptr<detail::quorum_patience> patience_ = std::make_shared<detail::quorum_patience>(options_.patience);
     std::vector<std::unique_ptr<Conn>> own_;
     std::vector<Conn*> masters_;
     std::string address_;

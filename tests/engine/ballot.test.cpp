@@ -7,6 +7,7 @@
 
 #include <array>
 #include <chrono>
+#include <memory>
 #include <optional>
 #include <span>
 #include <stop_token>
@@ -23,6 +24,9 @@ class Ballot : public masters_test {
 protected:
     using ballot_type = detail::ballot<fake_master, manual_clock>;
 
+    static std::shared_ptr<detail::quorum_patience> waiting(std::chrono::milliseconds usual) {
+        return std::make_shared<detail::quorum_patience>(usual);
+    }
     /// Runs a round, and returns how long it took.
     lease_clock::duration time_for(protocol::command& command, lease_clock::duration limit = 10s) {
         const auto begun = manual_clock::now();
@@ -42,7 +46,7 @@ protected:
     const std::array<fake_master*, 3> masters{&a, &b, &c};
     std::stop_source source;
     const std::stop_token stop = source.get_token();
-    std::optional<ballot_type> ballot{std::in_place, masters, patience};
+    std::optional<ballot_type> ballot{std::in_place, masters, waiting(patience)};
     reply answer;
     std::error_code ec = errc::refused; // each round has to clear it
 };
@@ -65,6 +69,54 @@ TEST_F(Ballot, gives_up_on_silent_masters_after_its_patience) {
     EXPECT_EQ(ec, errc::unknown_outcome);
     EXPECT_EQ(ballot->last_error(), "1 of 3 agree, 2 are needed: a master agrees; a master could not be asked: broken; "
                                     "a master has not answered within 100 ms");
+}
+
+TEST_F(Ballot, is_more_patient_for_a_while_after_most_masters_were_late) {
+    const auto shared = waiting(patience);
+    ballot.emplace(masters, shared);
+    two_answer(ok, 200ms);
+    EXPECT_EQ(time_for(acquire), patience);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    manual_clock::advance(100ms);
+    two_answer(ok);
+    time_for(acquire);
+    const auto were_back = manual_clock::now();
+
+    two_answer(ok, 450ms);
+    EXPECT_EQ(time_for(acquire), 450ms);
+    EXPECT_EQ(answer, ok);
+    EXPECT_EQ(shared->at(were_back + 9999ms), 500ms);
+    EXPECT_EQ(shared->at(were_back + 10s), patience);
+}
+
+TEST_F(Ballot, waits_for_an_extension_as_long_as_the_master_answers_earlier_commands) {
+    struct busy_master : fake_master {
+        static lease_clock::time_point heard_at() {
+            return std::min(manual_clock::now(), manual_clock::start() + 700ms);
+        }
+        static void wait_any(std::span<busy_master* const> /*which*/, lease_clock::time_point until) {
+            manual_clock::sleep_until(until, {});
+        }
+    };
+    for (auto* const command : {&extension, &acquire}) {
+        manual_clock::reset();
+        busy_master only;
+        detail::ballot<busy_master, manual_clock> over{std::array{&only}, waiting(patience)};
+        over.ask(*command, manual_clock::now() + 10s, ec);
+        EXPECT_EQ(manual_clock::elapsed(), command == &extension ? 700ms + patience : patience);
+    }
+}
+
+TEST(QuorumPatience, stays_as_it_is_after_an_outage_and_never_shrinks) {
+    const auto now = manual_clock::start();
+    for (const auto& [usual, longer] : {std::pair{20ms, 100ms}, {200ms, 500ms}, {800ms, 800ms}}) {
+        detail::quorum_patience waits{usual};
+        waits.missed(now);
+        waits.answered(now + 500ms);
+        EXPECT_EQ(waits.at(now + 500ms), usual);
+        waits.answered(now + 499ms);
+        EXPECT_EQ(waits.at(now + 500ms), longer);
+    }
 }
 
 TEST_F(Ballot, ends_at_the_deadline) {
@@ -301,7 +353,7 @@ TEST_F(Ballot, on_an_acquire_ends_at_once_when_a_stop_is_requested) {
 }
 
 TEST_F(Ballot, on_a_release_takes_twice_the_time_of_the_last_answered_round_despite_a_stop) {
-    ballot.emplace(masters, 1s);
+    ballot.emplace(masters, waiting(1s));
     two_answer(ok, 80ms);
     time_for(acquire);
     request_stop();
@@ -310,7 +362,7 @@ TEST_F(Ballot, on_a_release_takes_twice_the_time_of_the_last_answered_round_desp
 }
 
 TEST_F(Ballot, on_a_release_takes_300_ms_despite_a_stop_if_no_round_was_answered_yet) {
-    ballot.emplace(masters, 1s);
+    ballot.emplace(masters, waiting(1s));
     request_stop();
     EXPECT_EQ(time_for(release), 300ms);
 }
@@ -339,7 +391,7 @@ struct settling_master : fake_master {
 TEST_F(Ballot, settles_releases_at_all_masters_even_if_the_first_is_silent) {
     static_assert(!detail::exchange<ballot_type>::settles_releases);
     std::array<settling_master, 3> all;
-    detail::ballot<settling_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, patience};
+    detail::ballot<settling_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, waiting(patience)};
     detail::exchange<decltype(over)> of_watchdog{over};
     EXPECT_TRUE(of_watchdog.settle_releases(manual_clock::now() + 90ms));
     all[0].is_down = true;
@@ -355,7 +407,7 @@ TEST_F(Ballot, settles_releases_at_all_masters_even_if_the_first_is_silent) {
 TEST_F(Ballot, waits_for_the_masters_if_its_patience_is_unlimited) {
     fake_master only;
     only.answers(ok, 5s);
-    detail::ballot<fake_master, manual_clock> patient{std::array{&only}, std::chrono::milliseconds::max()};
+    detail::ballot<fake_master, manual_clock> patient{std::array{&only}, waiting(std::chrono::milliseconds::max())};
     std::error_code trouble;
     EXPECT_EQ(patient.ask(acquire, manual_clock::now() + 10s, trouble), ok);
 }

@@ -6,6 +6,7 @@
 #include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/limits.hpp"
 #include "distlock/engine/exchange.hpp"
+#include "distlock/engine/quorum_patience.hpp"
 #include "distlock/engine/voter.hpp"
 #include "distlock/engine/votes.hpp"
 #include "distlock/error.hpp"
@@ -18,6 +19,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <memory>
 #include <span>
 #include <stop_token>
 #include <string>
@@ -42,8 +44,8 @@ public:
     static constexpr bool can_overlap = !std::is_reference_v<typename channel<Conn>::type>;
 
     /// A master that has not answered after `patience` counts as a vote against the command.
-    ballot(std::span<Conn* const> masters, milliseconds patience)
-        : patience_{std::min(patience, longest_ttl)} // so that no time point overflows
+    ballot(std::span<Conn* const> masters, std::shared_ptr<quorum_patience> patience)
+        : of_quorum_{std::move(patience)}
         , votes_{masters.size()}
         , address_{std::to_string(masters.size()) + " masters"} {
         for (std::size_t i = 0; i < masters.size(); ++i) {
@@ -80,7 +82,9 @@ public:
         deadline_ = deadline;
         begun_ = Clock::now();
         stage_ = stage::voting;
+        patience_ = of_quorum_->at(begun_);
         for (auto& each : masters_) {
+            each.allow(patience_);
             each.begin(command);
         }
     }
@@ -219,7 +223,7 @@ private:
         // Once most masters have answered, the others get no extra time for connecting. We could still win with their votes, but
         // meanwhile we would keep ours from other contenders. An extension does wait, because the lease depends on it.
         const bool is_answered = answers >= votes_.needed() && !protocol::redlock::extends(*command_);
-        const auto longest = is_answered ? begun_ + lease_clock::duration{patience_} : time_point::max();
+        const auto longest = is_answered ? begun_ + lease_clock::duration{of_quorum_->usual()} : time_point::max();
         if (one.is_asked()) {
             return std::min(longest, one.answers_by());
         }
@@ -249,6 +253,9 @@ private:
         const auto yes = votes_.count(vote::state::yes);
         if (yes + votes_.count(vote::state::no) >= votes_.needed()) {
             latest_round_ = took;
+            of_quorum_->answered(begun_ + took);
+        } else if (took >= patience_ && votes_.count(vote::state::asked) > 0) {
+            of_quorum_->missed(begun_ + took);
         }
         const bool fails_to_take_it = yes < votes_.needed() && protocol::redlock::grants(*command_);
         left_parts_ = fails_to_take_it && (yes > 0 || is_outstanding());
@@ -277,7 +284,8 @@ private:
         is_blocked_ = found != 0 && found == obstacle_ && looked_at_ - obstacle_since_ >= 2 * patience_;
     }
 
-    const milliseconds patience_;
+    const std::shared_ptr<quorum_patience> of_quorum_;
+    milliseconds patience_ = of_quorum_->usual(); // in this round
     votes votes_;
     std::deque<voter<Conn, Clock>> masters_; // a deque, because a voter cannot be moved
     std::string address_;

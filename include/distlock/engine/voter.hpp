@@ -48,6 +48,9 @@ public:
 
     std::string name() const { return std::string{address_of(conn_, "a master")}; }
 
+    /// Changes how long it may take to answer.
+    void allow(duration patience) noexcept { patience_ = patience; }
+
     /// A round begins.
     void begin(const protocol::command& command) {
         if (entrusts && protocol::redlock::grants(command)) {
@@ -69,6 +72,13 @@ public:
             send(command);
         }
         while (vote_.is == vote::state::asked && receive(command)) {
+        }
+        if constexpr (requires { conn_.heard_at(); }) {
+            // A master that is working through the commands before ours is not silent. Renewals that were given up would only come again, and make
+            // its backlog longer.
+            if (is_asked() && protocol::redlock::extends(command) && Clock::now() >= answers_by()) {
+                asked_at_ = std::max(asked_at_, conn_.heard_at());
+            }
         }
     }
 
@@ -282,11 +292,11 @@ private:
 
     channel_type conn_;
     vote& vote_;
-    const duration patience_;
+    duration patience_;
     readiness readiness_ = readiness::now; // what the connection said last
     duration waited_for_{0};
-    time_point begun_{}; // this round
-    time_point asked_at_{};
+    time_point begun_{};      // this round
+    time_point asked_at_{};   // its patience counts from here
     time_point owes_since_{}; // since when it owes us the next reply
     std::uint64_t ticket_ = 0;
     bool was_told_ = false;                         // this round's release was sent to it

@@ -1,0 +1,49 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/clock.hpp"
+#include "distlock/detail/limits.hpp"
+
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+
+namespace distlock::detail {
+
+/// How long the rounds of a quorum wait for a master. As a rule that is quorum_options::patience. But where packets get lost, most masters are often
+/// late together, and one round after the other would be thrown away. So it is longer for a while if they turn out to be late, not gone.
+/// Any thread may use it.
+class quorum_patience {
+public:
+    using time_point = lease_clock::time_point;
+    using milliseconds = std::chrono::milliseconds;
+
+    explicit quorum_patience(milliseconds usual) noexcept
+        : usual_{std::min(usual, longest_ttl)} {} // so that no time point overflows
+
+    milliseconds usual() const noexcept { return usual_; }
+    milliseconds at(time_point now) const noexcept {
+        return now < is_longer_until_.load() ? std::max(usual_, std::min(factor * usual_, longest)) : usual_;
+    }
+
+    /// Called after a round for which most masters were too late.
+    void missed(time_point now) noexcept { were_only_late_before_ = now + longest; }
+    /// Called after a round that most masters have answered.
+    void answered(time_point now) noexcept {
+        if (now < were_only_late_before_.load()) {
+            is_longer_until_ = now + memory;
+        }
+    }
+
+private:
+    static constexpr int factor = 5;
+    static constexpr milliseconds longest{
+        500}; // Linux repeats a lost packet after 200 ms at the earliest (TCP_RTO_MIN)
+    static constexpr std::chrono::seconds memory{10};
+
+    const milliseconds usual_;
+    std::atomic<time_point> were_only_late_before_{};
+    std::atomic<time_point> is_longer_until_{};
+};
+
+} // namespace distlock::detail
