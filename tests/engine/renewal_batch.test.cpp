@@ -133,6 +133,21 @@ TEST_F(RenewalBatchPipelined, blames_a_time_out_only_on_the_renewal_that_it_wait
     EXPECT_TRUE(b.held.extension_pending() && c.held.extension_pending());
 }
 
+struct pipeline_to_a_failed_node : scripted_pipeline {
+    static bool has_failed_at(std::string_view key) { return key == "k"; }
+};
+using RenewalBatchToAFailedNode = batch_test<pipeline_to_a_failed_node>;
+
+TEST_F(RenewalBatchToAFailedNode, leaves_its_leases_to_a_batch_of_their_own) {
+    EXPECT_EQ(send(), confirmed_and_missed(0, 0));
+    EXPECT_TRUE(a.renewal.held_others_up && b.renewal.held_others_up && c.renewal.held_others_up);
+    EXPECT_LE(a.renewal.lease.due(), begun);
+    expect_renewal("a");
+    expect_renewal("b");
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(3, 0));
+}
+
 TEST_F(RenewalBatchPipelined, waits_no_longer_once_it_is_hurried) {
     expect_renewal("a").meanwhile([this] { hurry.request_stop(); });
     expect_renewal("b").times_out();

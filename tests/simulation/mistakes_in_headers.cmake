@@ -142,8 +142,9 @@ mistake(silent_streams_are_kept "redis_lock;redlock" transport/conversation.hpp 
         "std::max(next->sent_at, heard_at_) + next->patience + std::chrono::hours{PLANTED(silent_streams_are_kept) ? 1 : 0};")
 mistake(old_stream_is_not_ended redis_lock transport/session.hpp "old_ = std::move(self_);"
         "if (!PLANTED(old_stream_is_not_ended)) { @TEXT@ }")
-mistake(moved_is_busy redis_lock_over_a_cluster transport/cluster_borrower.hpp "            const auto said = redirection(answer, *to);"
-        "            if (PLANTED(moved_is_busy) && redirection(answer, *to)) { return reply::nil(); }\n@TEXT@")
+mistake(moved_is_busy redis_lock_over_a_cluster transport/cluster_borrower.hpp
+        "            if (const auto said = ec ? std::nullopt : redirection(answer, *to)) {"
+        "            if (PLANTED(moved_is_busy) && !ec && redirection(answer, *to)) { return reply::nil(); }\n@TEXT@")
 mistake(unanswered_release_is_done redis_lock_over_a_cluster transport/cluster_nodes.hpp "        has_releases_ = true;"
         "        if (PLANTED(unanswered_release_is_done)) { releases_.clear(); return; }\n@TEXT@")
 mistake(demoted_master_is_kept redis_lock_over_sentinels engine/exchange.hpp "if (!ec && has_remedy(answer, protocol::remedy::reconnect)) {"

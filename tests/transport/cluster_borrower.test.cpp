@@ -104,6 +104,18 @@ TEST_F(ClusterBorrower, a_master_that_has_failed_is_asked_last_for_the_slot_map)
     EXPECT_EQ(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 0s);
 }
 
+TEST_F(ClusterBorrower, knows_that_the_master_of_a_key_has_failed_until_it_answers_or_is_replaced) {
+    for (const int next : {0, 5}) {
+        EXPECT_FALSE(lock.has_failed_at("k"));
+        hang(1);
+        EXPECT_TRUE(lock.has_failed_at("k"));
+        master = next;
+        servers[0].is_silent = next != 0;
+        EXPECT_TRUE(is_served());
+    }
+    EXPECT_FALSE(lock.has_failed_at("k"));
+}
+
 TEST_F(ClusterBorrower, calls_that_last_less_than_four_round_trips_follow_a_failover) {
     hang(1);
     master = 5;

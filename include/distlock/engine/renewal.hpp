@@ -75,6 +75,8 @@ public:
         next_ = std::min(next_, now);
         is_hurried_ = true;
     }
+    /// The lock's key, or its first one.
+    const std::string& key() const noexcept { return key_; }
     /// (A) When the lease ends, unless it is renewed.
     time_point valid_until() const noexcept { return hold_.valid_until(); }
     /// (A) How long the key may stay if it is not released. Not during a renewal.

@@ -114,6 +114,11 @@ private:
         // If one of several servers cannot be connected to, keep half of the time for the others' replies.
         const auto sent_by = exchange<Conn>::has_one_server ? deadline_ : begun + (deadline_ - begun) / 2;
         for (auto& each : all) {
+            // A node that has failed may have thousands of leases. It would take too long if each had to hold up a batch first.
+            if (!again && !each.of->held_others_up && server_.has_failed_at(each.of->lease.key())) {
+                each.of->held_others_up = true;
+                continue;
+            }
             protocol::command command;
             asked_at_ = Clock::now();
             if (each.is_repeated == again && each.of->lease.write(command, asked_at_)) {

@@ -27,7 +27,7 @@ struct scheduled_renewal {
     bool registered = false;
     bool under_way = false;
     bool being_told = false;
-    bool held_others_up = false; ///< its last renewal had no reply, which delayed the renewals after it
+    bool held_others_up = false; ///< its last renewal delayed those after it, or would have: its server does not answer
 };
 
 } // namespace distlock

@@ -147,6 +147,11 @@ public:
         return !here().has_releases();
     }
 
+    /// See exchange.
+    bool has_failed_at(std::string_view key) {
+        return std::ranges::count(failed_, here().last_master_of(slot_of(key))) > 0;
+    }
+
     /// See borrower.
     crowds<Clock>& waiting() { return here().waiting; }
 
@@ -243,9 +248,11 @@ private:
             last_ = asked;
             auto& to = at(*asked);
             address_ = to.address();
+            std::erase(failed_, asked);
             if (ec) {
                 reason_ = to.last_error();
                 if (!to.is_open()) { // (a late reply does not mean that the slot has a new master)
+                    failed_.push_back(asked);
                     here().ask_last(*asked);
                     here().suspect();
                 }
@@ -318,33 +325,24 @@ private:
             }
             auto answer = operation(at(*to), is_short ? now + (deadline - now) / 2 : deadline);
             note(to, ec);
-            if (ec) {
-                const auto* const gone = to;
-                const bool may_search = i == 0 && now - begun < here().longest_search() && !stop.stop_requested();
-                to = ec == errc::unreachable && may_search ? here().master_of(*slot, deadline, stop, reason_, refusal_)
-                                                           : nullptr;
-                if (to == nullptr || to == gone) { // (else: not sent, and the slot has a new master)
-                    return {};
+            if (const auto said = ec ? std::nullopt : redirection(answer, *to)) {
+                to = &here().at(said->to);
+                if (said->is_ask) {
+                    at(*to).ask_before_next();
                 }
-                ec.clear();
                 continue;
             }
-            const auto said = redirection(answer, *to);
-            if (!said) {
-                // A node that was removed from its cluster may go on running, and says CLUSTERDOWN instead of MOVED.
-                const bool may_be_out = i == 0 && answer.is_error() && protocol::has_code(answer.text(), "CLUSTERDOWN");
-                const auto* const other =
-                    may_be_out ? here().master_of(*slot, deadline, stop, reason_, refusal_) : nullptr;
-                if (other == nullptr || other == to) {
-                    return answer;
-                }
-                to = other;
-                continue;
+            // The slot may have a new master. A node that was removed from its cluster may go on running, and says CLUSTERDOWN instead of MOVED.
+            const bool may_be_gone =
+                ec ? ec == errc::unreachable && now - begun < here().longest_search() && !stop.stop_requested()
+                   : answer.is_error() && protocol::has_code(answer.text(), "CLUSTERDOWN");
+            const auto* const other =
+                i == 0 && may_be_gone ? here().master_of(*slot, deadline, stop, reason_, refusal_) : nullptr;
+            if (other == nullptr || other == to) {
+                return ec ? reply{} : std::move(answer);
             }
-            to = &here().at(said->to);
-            if (said->is_ask) {
-                at(*to).ask_before_next();
-            }
+            to = other;
+            ec.clear();
         }
         if (to == nullptr) {
             ec = refusal_ ? std::error_code{} : errc::unreachable;
@@ -358,6 +356,7 @@ private:
     cluster_nodes<Clock>* nodes_ = nullptr;
     std::vector<std::pair<const node*, std::unique_ptr<server>>> servers_; // that were used so far
     std::deque<question> posted_;                                          // sent, but their replies were not received
+    std::vector<const node*> failed_; // whose last command had no connection, or has lost it
     std::uint64_t sent_ = 0;
     std::uint16_t last_slot_ = 0;
     const node* last_ = nullptr;

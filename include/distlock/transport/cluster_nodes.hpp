@@ -112,6 +112,11 @@ public:
     /// After this time master_of() gives up, if it has an old map to go by. The next call goes on where it has stopped.
     lease_clock::duration longest_search() const noexcept { return longest_search_; }
 
+    /// Returns the slot's master by the present map; nullptr if that has none.
+    const node* last_master_of(std::uint16_t slot) {
+        const std::lock_guard guard{monitor_};
+        return masters_[slot];
+    }
     /// Returns the slot's master. Asks for the slot map first if it may be wrong; if no node answers, the old one stays. Returns nullptr if no
     /// node serves the slot, and sets `why`. If a node refused to give the map for good, as for a wrong password, `refusal` is its reply.
     const node* master_of(std::uint16_t slot, time_point deadline, const std::stop_token& stop, std::string& why,
