@@ -13,6 +13,7 @@ namespace asio = boost::asio;
 #endif
 
 #include "support/cluster.hpp"
+#include "support/fault_proxy.hpp"
 #include "support/in_a_fork.hpp"
 #include "support/name_service.hpp"
 #include "support/sentinel.hpp"
@@ -789,6 +790,70 @@ TEST_F(asio_test, TellsOfALostLease) {
         EXPECT_EQ(*met, aborted);
     });
     expect_no_keys();
+}
+
+TEST_F(asio_test, ItsWatchdogRepeatsALostReleaseAndUndoesALostAttempt) {
+    const auto silent = test::fault::then::silence;
+    for (const auto& where : std::vector<asio::any_io_executor>{io.get_executor(), asio::make_strand(io)}) {
+        test::fault_proxy proxy{server()};
+        asio_pool far{where, proxy.url_unix(), {.command_timeout = 200ms}};
+        asio_lock lock{far, "k", {.ttl = 10min, .watchdog = far.watchdog()}};
+        const auto is_freed = [&]() -> task {
+            const auto is_free = [&] { return !has("k"); };
+            const auto first = co_await (until(is_free) || pause(test::patience));
+            EXPECT_EQ(first.index(), 0U);
+            ask({"DEL", "k"});
+        };
+        proxy.on(test::at_command::word("EVAL", 2),
+                 test::fault::lose_request(silent)); // the first is part of the login
+        run([&]() -> task {
+            co_await lock.async_lock();
+            lock.unlock();
+            co_await is_freed();
+        });
+        EXPECT_EQ(proxy.traffic().connections, 2U) << "the release was lost";
+        run([&]() -> task {
+            co_await lock.async_lock();
+            co_await lock.async_release();
+        });
+        proxy.on(test::at_command::nth(1), test::fault::lose_reply(silent));
+        run([&]() -> task {
+            const auto is_taken = [&] { return has("k"); };
+            co_await (lock.async_lock() || until(is_taken));
+            co_await is_freed();
+        });
+    }
+}
+
+TEST_F(asio_test, ALostReleaseDoesNotKeepTheLoopRunningButALeaseDoes) {
+    asio_lock lock{redis, "k", {.ttl = 1min, .watchdog = redis.watchdog()}};
+    const auto begun = lease_clock::now();
+    run([&]() -> task {
+        co_await lock.async_lock();
+        ::kill(server().pid(), SIGSTOP);
+        lock.unlock();
+    });
+    ::kill(server().pid(), SIGCONT);
+    EXPECT_LT(lease_clock::now() - begun, 30s);
+
+    asio_lock held{redis, "held", {.ttl = 3s, .watchdog = redis.watchdog()}};
+    run([&]() -> task {
+        co_await held.async_lock();
+        co_await held.async_release();
+        co_await held.async_lock();
+        ask({"DEL", "held"});
+    });
+    EXPECT_EQ(held.lost(), loss_reason::expired) << "the loop runs until the next renewal finds the key gone";
+}
+
+TEST_F(asio_test, ReportsSuccessWithAnEmptyErrorCode) {
+    asio_lock lock{redis, "k"};
+    std::optional<detail::net_error> met;
+    lock.async_lock([&](detail::net_error ec) { met = ec; });
+    run();
+    EXPECT_EQ(met, detail::net_error{});
+    lock.unlock();
+    run();
 }
 
 TEST_F(asio_test, SaysWhyThereIsNoServer) {

@@ -338,6 +338,17 @@ TEST(RenewalRoundsLimit, is_a_second_unless_a_lease_in_trouble_would_delay_a_hea
     }
 }
 
+TEST_F(RenewalRounds, find_a_healthy_lease_behind_any_number_in_trouble) {
+    for (int i = 0; i < 1000; ++i) {
+        add(std::to_string(i)).held_others_up = true;
+    }
+    run_until(9600ms);
+    add("b", {.ttl = 3s});
+    run_until(10s);
+    ASSERT_FALSE(server.limits.empty());
+    EXPECT_EQ(server.limits.front(), 600);
+}
+
 TEST_F(RenewalRounds, stop_without_waiting_for_a_reply) {
     server.delays["a"] = hangs;
     add("a");

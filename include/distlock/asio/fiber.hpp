@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/asio/fiber_alarm.hpp"
 #include "distlock/asio/library.hpp"
 #include "distlock/asio/stack.hpp"
 #include "distlock/clock.hpp"
@@ -27,8 +28,9 @@ public:
 
     fibers& among() const noexcept { return among_; }
 
-    /// Called on this fiber: sleeps until call(), at most until `wake`. May return early.
-    void sleep_until(time_point wake) noexcept;
+    /// Called on this fiber: sleeps until call(), at most until `wake`. May return early. With `in_background`, the context does not keep
+    /// running for that time (see fiber_alarm).
+    void sleep_until(time_point wake, bool in_background = false) noexcept;
     /// Ends the fiber's sleep, or its next one. May be called from any thread.
     void call() noexcept;
 
@@ -45,7 +47,7 @@ private:
         return it;
     }
     /// Sets the timer to `wake`, or cancels it for time_point::max().
-    void set_alarm(time_point wake) noexcept;
+    void set_alarm(time_point wake, bool in_background) noexcept;
     static void live(void* self) noexcept {
         for (auto& me = *static_cast<fiber*>(self);; me.stack_.leave()) {
             me.job_();
@@ -57,7 +59,7 @@ private:
     std::function<void()> job_; // empty if the fiber is idle
     bool sleeps_ = false;
     bool is_called_ = false;
-    std::optional<net::basic_waitable_timer<lease_clock>> alarm_;
+    std::optional<fiber_alarm> alarm_;
     stack stack_{&fiber::live, this};
 };
 

@@ -63,11 +63,12 @@ struct fiber_clock {
                 each->call();
             }
         }
-        void wait_until(time_point wake) noexcept {
+        /// See fiber::sleep_until().
+        void wait_until(time_point wake, bool in_background = false) noexcept {
             auto* const me = fiber::current();
             waiting_.push_back(me);
             unlock();
-            me->sleep_until(wake);
+            me->sleep_until(wake, in_background);
             std::erase(waiting_, me);
             lock();
         }

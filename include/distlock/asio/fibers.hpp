@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/asio/fiber.hpp"
+#include "distlock/asio/fiber_alarm.hpp"
 #include "distlock/asio/library.hpp"
 #include "distlock/clock.hpp"
 #include "distlock/detail/exchange_time.hpp"
@@ -55,18 +56,14 @@ public:
     /// The fibers' clock. At the end of the context it is moved forward, so that no fiber waits any longer.
     lease_clock::time_point now() const noexcept { return lease_clock::now() + skipped_; }
 
-    /// Calls `what` at that time, unless the result is destroyed before. `what` runs on the executor, and must not wait.
-    using alarm = std::unique_ptr<net::basic_waitable_timer<lease_clock>>;
+    /// Calls `what` at that time, unless the result is destroyed before. `what` runs in the context, and must not wait.
+    using alarm = std::unique_ptr<fiber_alarm>;
     alarm call_at(lease_clock::time_point when, std::function<void()> what) const {
         if (is_over()) {
             return nullptr;
         }
-        auto made = std::make_unique<net::basic_waitable_timer<lease_clock>>(executor_, when);
-        made->async_wait([what = std::move(what)](net_error ec) {
-            if (!ec) {
-                what();
-            }
-        });
+        auto made = std::make_unique<fiber_alarm>(executor_);
+        made->set(when, std::move(what));
         return made;
     }
 
@@ -281,7 +278,7 @@ private:
     bool is_alone_ = false;
 };
 
-inline void fiber::sleep_until(time_point wake) noexcept {
+inline void fiber::sleep_until(time_point wake, bool in_background) noexcept {
     {
         const std::lock_guard guard{among_.mutex_};
         if (std::exchange(is_called_, false)) {
@@ -291,15 +288,15 @@ inline void fiber::sleep_until(time_point wake) noexcept {
     }
     const bool has_end = wake != time_point::max() && !among_.is_over();
     if (has_end) {
-        set_alarm(wake);
+        set_alarm(wake, in_background);
     }
     stack_.leave();
     if (has_end && alarm_) {
-        set_alarm(time_point::max());
+        set_alarm(time_point::max(), false);
     }
 }
 
-inline void fiber::set_alarm(time_point wake) noexcept {
+inline void fiber::set_alarm(time_point wake, bool in_background) noexcept {
     try {
         if (!alarm_) {
             alarm_.emplace(among_.executor_);
@@ -308,12 +305,8 @@ inline void fiber::set_alarm(time_point wake) noexcept {
             alarm_->cancel();
             return;
         }
-        alarm_->expires_at(wake);
-        alarm_->async_wait([this, keep = among_.shared_from_this()](net_error ec) {
-            if (!ec) {
-                call();
-            }
-        });
+        auto ring = [this, keep = among_.shared_from_this()] { call(); };
+        in_background ? alarm_->set_in_background(wake, std::move(ring)) : alarm_->set(wake, std::move(ring));
     } catch (...) {
         std::terminate(); // out of memory, and the engine relies on every sleep to end
     }

@@ -30,3 +30,11 @@ namespace net = ::asio;
 using net_error = std::error_code;
 } // namespace distlock::detail
 #endif
+
+// Whether we can recognise an io_context's executor, and change its count of outstanding work.
+#if defined(ASIO_NO_TYPEID) || defined(BOOST_ASIO_NO_TYPEID) || defined(ASIO_NO_TS_EXECUTORS) ||                       \
+    defined(BOOST_ASIO_NO_TS_EXECUTORS)
+#define DISTLOCK_ASIO_COUNTS_WORK 0
+#else
+#define DISTLOCK_ASIO_COUNTS_WORK 1
+#endif

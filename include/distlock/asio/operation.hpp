@@ -127,7 +127,7 @@ private:
             if (!is_kept || ec == errc::cancelled) {
                 std::move(handler)(net_error{net::error::operation_aborted}, Results{}...);
             } else {
-                std::move(handler)(net_error{ec}, results...);
+                std::move(handler)(ec ? net_error{ec} : net_error{}, results...); // Boost wraps even an empty code
             }
         });
     }
