@@ -25,7 +25,7 @@ struct lock_info {
     /// The key's value, which is the holder's token. If the value is not one of our tokens, this is only its first
     /// 512 octets. It is "released" if the lock was released and only its min_hold keeps others out. If several
     /// readers or permit holders share the lock, it is the token of the one whose lease ends last, even if that has just ended and only a
-    /// min_hold is left.
+    /// min_hold is left. Behind 2,000 released ones whose min_hold ends later, a holder is not found.
     std::string token;
     /// The holder's label (lock_options::owner), if it has one.
     std::string owner;

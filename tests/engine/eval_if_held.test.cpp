@@ -61,7 +61,8 @@ TEST_F(EvalIfHeld, may_have_run_if_a_proxy_has_got_no_answer) {
     redis.expect_any("EVAL").answers(reply::error("upstream failure"));
     EXPECT_TRUE(lock.eval_if_held("return 1", {}, {}, ec).is_nil());
     EXPECT_EQ(ec, errc::unknown_outcome);
-    EXPECT_TRUE(lock.owns_lock());
+    redis.expect_any("EVAL").answers(reply::string("upstream failure"));
+    EXPECT_EQ(lock.eval_if_held("return 1"), reply::string("upstream failure")) << "only errors count";
     expect_release();
 }
 

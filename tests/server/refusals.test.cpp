@@ -476,7 +476,7 @@ TEST_F(Refusals, ASortedSetOfChecksumsIsNotTakenForExpiredReaders) {
     ask({"DEL", "k"});
 }
 
-TEST_F(Refusals, AHolderIsFoundBehindAnyNumberOfReleasedOnes) {
+TEST_F(Refusals, AHolderIsFoundBehindHundredsOfReleasedOnesAndWithoutTheRightToTime) {
     const std::string token(32, 'a');
     ask({"ZADD", "k", "9000000000000", token});
     for (int i = 1000; i < 1250; ++i) {
@@ -485,6 +485,10 @@ TEST_F(Refusals, AHolderIsFoundBehindAnyNumberOfReleasedOnes) {
     ask({"EXPIRE", "k", "3600"});
     hiredis_connection conn{server().url_unix()};
     EXPECT_EQ(inspect(conn, "k").value_or(lock_info{}).token, token);
+    ask({"ACL", "SETUSER", "timeless", "on", ">secret", "~*", "+@all", "-time"});
+    hiredis_connection limited{server().url_unix(), {.user = "timeless", .password = "secret"}};
+    EXPECT_EQ(inspect(limited, "k").value_or(lock_info{}).token, token);
+    ask({"ACL", "DELUSER", "timeless"});
     ask({"ZREM", "k", token});
     EXPECT_EQ(inspect(conn, "k").value_or(lock_info{}).token, "released");
     ask({"DEL", "k"});

@@ -20,25 +20,25 @@ struct holder {
 
     // KEYS[1] the lock. Returns {value, PTTL}, {false, -2} if there is no such key, or the error of GET. If several clients hold the lock
     // together, the value is the token whose lease ends last, or "released" if only a min_hold is left of them. The value is cut, so that
-    // another program's large string under this name does not become a large reply. A sorted set is recognised as in line_script.hpp.
+    // another program's large string under this name does not become a large reply. A sorted set is recognised as in line_script.hpp, if we may run
+    // TIME. Only its last 2,000 members are searched, because the server does nothing else meanwhile.
     static constexpr script ask_script{R"(local held = redis.pcall('get', KEYS[1])
 if type(held) == 'table' then
   local first = redis.pcall('zrange', KEYS[1], 0, 0, 'withscores')
   local one = (first[1] or ''):gsub('^released%.', '') .. '|'
   if one:find(('%x'):rep(32) .. '|') ~= 1 or redis.call('pttl', KEYS[1]) < 0 then return held end
-  if tonumber(first[2]) < redis.call('time')[1] * 500 then return held end
+  if tonumber(first[2]) < (redis.pcall('time')[1] or 0) * 500 then return held end
   held = 'released'
-  local last = -1
-  repeat
+  for last = -1, -2000, -100 do
     local some = redis.call('zrange', KEYS[1], last - 99, last)
     for _, each in ipairs(some) do
       if each:sub(1, 9) ~= 'released.' then held = each end
     end
-    last = last - 100
-  until held ~= 'released' or #some < 100
+    if held ~= 'released' or #some < 100 then break end
+  end
 end
 return {held and string.sub(held, 1, 512), redis.call('pttl', KEYS[1])})",
-                                       "17add722c73f5d202c258b0f4b6c38044723ebc3"};
+                                       "0adb6ca58c8b0b566815a330546edff3a612a5d4"};
 
     static void ask(command& out, std::string_view key) { out.call(ask_script, {key}); }
 
