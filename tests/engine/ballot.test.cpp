@@ -89,6 +89,34 @@ TEST_F(Ballot, is_more_patient_for_a_while_after_most_masters_were_late) {
     EXPECT_EQ(shared->at(were_back + 10s), patience);
 }
 
+TEST_F(Ballot, does_not_take_a_short_deadline_or_a_slow_connection_for_late_answers) {
+    const auto shared = waiting(patience);
+    const auto is_longer_after = [&](fake_master& only, lease_clock::duration limit) {
+        ballot_type{std::array{&only}, shared}.ask(acquire, manual_clock::now() + limit, ec);
+        shared->answered(manual_clock::now());
+        return shared->at(manual_clock::now()) > patience;
+    };
+    EXPECT_FALSE(is_longer_after(a, patience - 1ms));
+    b.connects_in(1h);
+    EXPECT_FALSE(is_longer_after(b, 10s));
+    EXPECT_TRUE(is_longer_after(c, 10s));
+}
+
+TEST_F(Ballot, is_not_more_patient_with_a_silent_master_once_most_have_answered) {
+    const auto shared = waiting(patience);
+    shared->missed(manual_clock::now());
+    shared->answered(manual_clock::now());
+    ballot.emplace(masters, shared);
+    a.answers(ok);
+    b.answers(busy);
+    EXPECT_EQ(time_for(acquire), patience);
+    fake_master silent;
+    ballot.emplace(std::array{&a, &b, &silent}, shared);
+    two_answer(reply::integer(1));
+    EXPECT_EQ(time_for(extension), patience);
+    ballot.reset();
+}
+
 TEST_F(Ballot, waits_for_an_extension_as_long_as_the_master_answers_earlier_commands) {
     struct busy_master : fake_master {
         static lease_clock::time_point heard_at() {

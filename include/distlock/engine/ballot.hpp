@@ -82,9 +82,8 @@ public:
         deadline_ = deadline;
         begun_ = Clock::now();
         stage_ = stage::voting;
-        patience_ = of_quorum_->at(begun_);
+        set_patience(of_quorum_->at(begun_));
         for (auto& each : masters_) {
-            each.allow(patience_);
             each.begin(command);
         }
     }
@@ -193,6 +192,13 @@ private:
 
     enum class stage : std::uint8_t { voting, last_moment, restoring, over };
 
+    void set_patience(milliseconds time) noexcept {
+        patience_ = time;
+        for (auto& each : masters_) {
+            each.allow(time);
+        }
+    }
+
     /// Returns when a requested stop ends the round. That is at once, but a release gets the time that the masters usually need, so that we know that
     /// nothing is left there.
     time_point stops_at() const {
@@ -271,6 +277,7 @@ private:
         stage_ = stage::over;
         if (yes >= votes_.needed() && protocol::redlock::extends(*command_)) {
             stage_ = stage::restoring;
+            set_patience(of_quorum_->usual()); // the lease is running, and does not depend on the other masters
             protocol::redlock::allow_rejoining(*command_, 2 * patience_);
         }
     }
