@@ -112,7 +112,7 @@ public:
 
     /// Waits for the other threads first, and then acquires the lock as Lock does, in the time that is left.
     /// try_lock() does not wait: it returns false if another thread has the lock or is asking for it. It only reports an outage
-    /// once the threads that ask have had no answer for a second; then it may take 0.1 s. Fails with std::errc::resource_deadlock_would_occur if the calling thread already owns the lock.
+    /// once that thread has had no answer for a second, or if calls have been failing until less than a second ago. Fails with std::errc::resource_deadlock_would_occur if the calling thread already owns the lock.
     /// @{
     using base::lock;
     using base::try_lock;

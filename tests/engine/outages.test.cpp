@@ -59,16 +59,17 @@ TEST_F(Outages, go_on_if_the_next_call_gets_no_answer_either) {
     it.note(clock::now(), false, errc::unreachable, "first");
     manual_clock::advance(3s);
     lock.since = clock::now() - 3ms;
+    EXPECT_FALSE(covers(0ms)) << "without a wait it takes a second";
     EXPECT_TRUE(covers(10ms));
     lock.since = clock::now() + 1ms;
     EXPECT_FALSE(covers(10ms)) << "a far server's answer is not due yet";
 }
 
-TEST_F(Outages, are_over_a_second_after_the_last_call_that_failed) {
+TEST_F(Outages, are_over_soon_after_the_last_call_that_failed_if_the_next_one_is_answered) {
     const auto asked = clock::now();
     manual_clock::advance(3s);
     it.note(asked, false, errc::unknown_outcome, "at its very end");
-    manual_clock::advance(999ms);
+    manual_clock::advance(99ms);
     EXPECT_TRUE(covers(4s));
     manual_clock::advance(1ms);
     EXPECT_FALSE(covers(4s));

@@ -78,13 +78,15 @@ public:
             // Not the whole wait, because threads that come together do not ask together.
             const auto long_ago = std::clamp(begun + (ended - begun) / 4, ended - certain_outage,
                                              ended - (has_waited ? shortest_outage : certain_outage));
+            const auto lately = has_waited ? std::max(long_ago, ended - shortest_exchange) : long_ago;
             for (auto now = ended; !stop.stop_requested(); now = Clock::now()) {
                 const auto unanswered = lock.unanswered_since();
-                if (failing_since_.load() <= long_ago && failed_at_.load() > long_ago) {
+                const bool have_calls_failed = failing_since_.load() <= long_ago;
+                if (have_calls_failed && failed_at_.load() > lately) {
                     return true;
                 }
-                // If the calls before this one have failed, its first answer shows whether the outage is over.
-                if (unanswered > (failing_since_.load() <= long_ago ? now : long_ago)) {
+                // After failed calls, the next one's answer shows whether the outage is over.
+                if (unanswered > (have_calls_failed && has_waited ? now : long_ago)) {
                     return false;
                 }
                 if (now - ended >= shortest_exchange || now - unanswered >= certain_outage) {
