@@ -827,11 +827,17 @@ TEST_F(asio_test, ItsWatchdogRepeatsALostReleaseAndUndoesALostAttempt) {
 
 TEST_F(asio_test, ALostReleaseDoesNotKeepTheLoopRunningButALeaseDoes) {
     asio_lock lock{redis, "k", {.ttl = 1min, .watchdog = redis.watchdog()}};
+    asio_pool second{io, server().url_unix()};
+    asio_lock other{second, "other", {.ttl = 1min, .watchdog = second.watchdog()}};
     const auto begun = lease_clock::now();
     run([&]() -> task {
         co_await lock.async_lock();
+        co_await other.async_lock();
         ::kill(server().pid(), SIGSTOP);
         lock.unlock();
+        co_await pause(150ms); // so that the tries of the two pools alternate
+        other.unlock();
+        co_await pause(700ms);
     });
     ::kill(server().pid(), SIGCONT);
     EXPECT_LT(lease_clock::now() - begun, 30s);
