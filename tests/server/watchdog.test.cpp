@@ -616,6 +616,26 @@ TEST_F(Watchdog, reports_a_loss_while_its_credentials_hang) {
     EXPECT_EQ(service.callers, 0) << "the function must not outlive its connection";
 }
 
+TEST_F(Watchdog, leaves_its_late_credentials_to_the_last_release) {
+    token_service service;
+    std::jthread later;
+    {
+        connection_type shared{url, service.options()};
+        watchdog_type stuck{shared};
+        lock_type lock{shared, "k", {.ttl = 1min, .watchdog = &stuck}};
+        lock.lock();
+        lock.extend(41s); // so that a renewal is due soon
+        service.hangs = true;
+        shared.drop();
+        ASSERT_TRUE(eventually([&] { return service.callers > 0; }));
+        later = std::jthread{[&] {
+            eventually([&] { return !service.hangs; }, 1s); // longer than the destructors try
+            service.hangs = false;
+        }};
+    }
+    EXPECT_TRUE(eventually([&] { return number({"EXISTS", "k"}) == 0; }));
+}
+
 TEST_F(Watchdog, renews_with_credentials_that_come_late) {
     token_service service;
     watchdog_type slow{url, service.options()};

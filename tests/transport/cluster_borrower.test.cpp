@@ -108,6 +108,8 @@ TEST_F(ClusterBorrower, knows_that_the_master_of_a_key_has_failed_until_it_answe
     for (const int next : {0, 5}) {
         EXPECT_FALSE(lock.has_failed_at("k"));
         hang(1);
+        EXPECT_FALSE(lock.has_failed_at("k")) << "a new connection may work";
+        EXPECT_FALSE(is_served());
         EXPECT_TRUE(lock.has_failed_at("k"));
         master = next;
         servers[0].is_silent = next != 0;

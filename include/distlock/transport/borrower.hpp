@@ -76,8 +76,9 @@ public:
     /// The same, but waits for a connection until the deadline.
     reply block(std::span<const std::string_view> argv, time_point deadline, const std::stop_token& stop,
                 std::error_code& ec) {
-        if (common().is_behind()) { // a lost release goes with the next command, and this one uses another connection
-            common().finish(std::min(deadline, Clock::now() + longest_farewell));
+        // A lost release goes with the next command. This one uses another connection, so it spares the shared one a little of its time.
+        if (const auto now = Clock::now(); deadline > now && !stop.stop_requested() && common().has_unsent()) {
+            common().finish(now + std::min<lease_clock::duration>((deadline - now) / 10, longest_farewell / 2));
         }
         if (auto over = here().take(deadline, stop)) {
             return block_over(std::move(over), argv, deadline, stop, ec);

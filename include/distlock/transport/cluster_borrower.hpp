@@ -149,7 +149,8 @@ public:
 
     /// See exchange.
     bool has_failed_at(std::string_view key) {
-        return std::ranges::count(failed_, here().last_master_of(slot_of(key))) > 0;
+        const auto* const master = here().last_master_of(slot_of(key));
+        return master != nullptr && at(*master).has_failed();
     }
 
     /// See borrower.
@@ -248,11 +249,9 @@ private:
             last_ = asked;
             auto& to = at(*asked);
             address_ = to.address();
-            std::erase(failed_, asked);
             if (ec) {
                 reason_ = to.last_error();
                 if (!to.is_open()) { // (a late reply does not mean that the slot has a new master)
-                    failed_.push_back(asked);
                     here().ask_last(*asked);
                     here().suspect();
                 }
@@ -356,7 +355,6 @@ private:
     cluster_nodes<Clock>* nodes_ = nullptr;
     std::vector<std::pair<const node*, std::unique_ptr<server>>> servers_; // that were used so far
     std::deque<question> posted_;                                          // sent, but their replies were not received
-    std::vector<const node*> failed_; // whose last command had no connection, or has lost it
     std::uint64_t sent_ = 0;
     std::uint16_t last_slot_ = 0;
     const node* last_ = nullptr;

@@ -33,7 +33,10 @@ public:
     credentials_call& operator=(const credentials_call& /*other*/) noexcept { return *this; } // NOLINT(cert-oop54-cpp)
     /// @}
     /// Waits for a call that is running, because the program may destroy what the function refers to next.
-    ~credentials_call() {
+    ~credentials_call() { wait(); }
+
+    /// Waits until no call is running.
+    void wait() const noexcept {
         if (running_) {
             running_->wait_until(lease_clock::time_point::max());
         }

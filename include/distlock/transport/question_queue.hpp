@@ -46,6 +46,7 @@ public:
         , keeps_releases_{moves} {}
 
     bool empty() const noexcept { return unsent_.empty() && asked_.empty() && !are_kept_in_doubt_; }
+    bool has_unsent() const noexcept { return !unsent_.empty() || !refused_.empty(); }
     /// True if there is one from before `when`, or a release that the server has refused for now, or may not know.
     bool has_any_before(time_point when) const noexcept {
         const auto is_old = [when](const question_type* first) { return first != nullptr && first->asked_at < when; };
