@@ -16,7 +16,7 @@ if(TARGET distlock::mutex) # installed as a library
 endif()
 # distlock::mutex is <distlock/mutex.hpp>, for programs in C++11 or later.
 set(distlock_mutex_type STATIC) # nothing would install a shared library with the user's program
-if(DISTLOCK_INSTALL AND BUILD_SHARED_LIBS AND CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
+if(DISTLOCK_INSTALL AND BUILD_SHARED_LIBS AND CMAKE_PROJECT_NAME STREQUAL "distlock")
     set(distlock_mutex_type SHARED)
 endif()
 add_library(distlock_mutex ${distlock_mutex_type} EXCLUDE_FROM_ALL ${distlock_include}/distlock/mutex.cpp)
