@@ -1065,7 +1065,11 @@ TEST_F(asio_test, EndsAContextWithManyPoolsAsSoonAsWithOne) {
             locks.emplace_back(pools.back(), "k" + std::to_string(i)).async_lock([](std::error_code) {});
         }
     }
-    other->run_for(100ms);
+    // A server that is stopped while it owes a reply drops the releases behind that, if their connection is closed when it goes on.
+    ASSERT_TRUE(test::eventually([&] {
+        other->run_for(1ms);
+        return info("blocked_clients") == 20;
+    }));
     suspend_server();
     const auto begun = lease_clock::now();
     locks.clear();
