@@ -37,8 +37,8 @@ public:
 
 private:
     static constexpr int factor = 5;
-    static constexpr milliseconds longest{
-        500}; // Linux repeats a lost packet after 200 ms at the earliest (TCP_RTO_MIN)
+    // Linux repeats a lost packet after 200 ms at the earliest (TCP_RTO_MIN).
+    static constexpr milliseconds longest{500};
     static constexpr std::chrono::seconds memory{10};
 
     const milliseconds usual_;
