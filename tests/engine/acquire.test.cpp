@@ -746,6 +746,16 @@ TEST_F(Acquire, an_attempt_is_undone_after_the_error_of_a_proxy) {
     }
 }
 
+TEST_F(Acquire, a_wait_goes_on_after_the_error_of_a_proxy) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(capture(token))).answers(reply::error("upstream failure"));
+    redis.expect(del(same_as(token))).answers(yes());
+    redis.expect(set(capture(token))).answers(reply::status("OK"));
+    lock.lock(ec);
+    EXPECT_FALSE(ec);
+    redis.expect(del(same_as(token))).answers(yes());
+}
+
 TEST_F(Acquire, a_timed_wait_is_not_false_before_its_deadline) {
     blocking_lock lock{redis, "k", {.ttl = 10s}, {1h}};
     redis.expect(set(any())).answers(reply::nil()).after(150ms);

@@ -123,8 +123,17 @@ TEST_F(Extend, refused_leaves_the_lease_as_it_was) {
 TEST_F(Extend, may_have_shortened_the_lease_after_an_error_that_may_be_a_proxys) {
     redis.expect(extend_to("500", same_as(token))).answers(reply::error("upstream failure"));
     EXPECT_FALSE(lock.extend(500ms, ec));
-    EXPECT_EQ(ec, errc::refused);
+    EXPECT_EQ(ec, errc::unknown_outcome);
     EXPECT_LT(lock.remaining(), 500ms);
+    expect_release();
+}
+
+TEST_F(Extend, has_an_unknown_outcome_if_only_its_repetition_is_refused) {
+    redis.expect(extend_to("500", same_as(token))).fails(errc::unknown_outcome);
+    redis.expect(extend_to("500", same_as(token))).answers(reply::error("BUSY Redis is busy"));
+    EXPECT_FALSE(lock.extend(500ms, ec));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_NE(lock.last_error().find("BUSY"), std::string::npos);
     expect_release();
 }
 

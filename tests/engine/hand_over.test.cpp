@@ -227,6 +227,16 @@ TEST_F(HandOver, adopt_refused_says_so_in_the_servers_words) {
     EXPECT_NE(lock->last_error().find("NOPERM"), std::string::npos);
 }
 
+TEST_F(HandOver, an_adopt_that_may_have_run_is_not_called_refused) {
+    redis.expect(adopt_script(given)).fails(errc::unknown_outcome);
+    redis.expect(adopt_script(given)).answers(reply::error("BUSY Redis is busy"));
+    EXPECT_FALSE(lock->adopt(given, ec));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    redis.expect(adopt_script(given)).answers(reply::error("upstream failure"));
+    EXPECT_FALSE(lock->adopt(given, ec));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
 TEST_F(HandOver, nonsense_is_no_adoption_and_drops_the_stream) {
     redis.expect(adopt_script(given)).answers(yes());
     EXPECT_FALSE(lock->adopt(given, ec));
