@@ -97,7 +97,7 @@ struct one_timed_server : timed_server {
     static constexpr bool has_one_server = true;
 };
 
-template <class Server>
+template <class Server, class Clock = lockstep_clock>
 struct rounds_over {
     rounds_over() {
         manual_clock::reset();
@@ -121,7 +121,7 @@ struct rounds_over {
     Server server;
     timed_observer owner;
     std::deque<scheduled_lease> leases;
-    renewal_rounds<Server, lockstep_clock> rounds{server};
+    renewal_rounds<Server, Clock> rounds{server};
 };
 using running_rounds = rounds_over<timed_server>;
 
@@ -432,7 +432,32 @@ TEST_F(RenewalRounds, only_forgetting_a_lease_waits_for_its_callback_and_that_hu
 
 struct event_loop_clock : lockstep_clock {
     [[maybe_unused]] static constexpr bool is_event_loop = true;
+    inline static bool keeps_running = false; // the last wait keeps the loop from ending
+
+    struct monitor : lockstep_clock::monitor {
+        static void wait_until(time_point wake, bool in_background = false) {
+            keeps_running = !in_background;
+            lockstep_clock::monitor::wait_until(wake);
+        }
+    };
 };
+class RenewalRoundsOnAnEventLoop : public testing::Test, public rounds_over<timed_server, event_loop_clock> {};
+
+TEST_F(RenewalRoundsOnAnEventLoop, keep_it_running_for_leases_but_not_for_releases) {
+    auto& a = add("a");
+    run_until(1s);
+    EXPECT_TRUE(event_loop_clock::keeps_running);
+    remove(a);
+    run_until(1600ms);
+    EXPECT_FALSE(event_loop_clock::keeps_running);
+    EXPECT_EQ(server.settling_limits, times{5});
+
+    add("b");
+    run_until(1700ms);
+    EXPECT_TRUE(event_loop_clock::keeps_running) << "at once, although it is due after the next look at the releases";
+    run_until(2100ms);
+    EXPECT_EQ(server.settling_limits, (times{5, 250}));
+}
 
 TEST(RenewalRoundsRemoval, of_the_last_lease_wakes_an_event_loop_so_that_it_can_end) {
     timed_server server;

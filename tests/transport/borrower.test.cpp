@@ -7,6 +7,7 @@
 #include <gtest/gtest.h>
 
 #include <array>
+#include <atomic>
 #include <cerrno>
 #include <chrono>
 #include <memory>
@@ -640,6 +641,45 @@ TEST_F(Borrower, credentials_may_throw_anything) {
     other.execute(ping, in(1s), ec);
     EXPECT_EQ(ec, errc::unreachable);
     EXPECT_TRUE(other.last_error().starts_with("no credentials"));
+}
+
+// A stream that has something to read would end each wait at once, and nobody reads it before the login.
+TEST_F(Borrower, does_not_watch_a_stream_that_waits_for_credentials) {
+    std::atomic_flag may_return;
+    const hiredis_options how{.credentials = [&] {
+        may_return.wait(false);
+        return credentials{};
+    }};
+    transport other{
+        std::make_shared<server_access<one_thread_clock>>(session{{}, how, std::make_shared<fake_source>(there)})};
+    keeps_deadlines = true;
+    EXPECT_EQ(other.ready({}), readiness::later);
+    keeps_deadlines = false;
+    EXPECT_EQ(wait_any({&other}), 5ms);
+    EXPECT_EQ(there.watched, 0U);
+    may_return.test_and_set();
+    may_return.notify_all();
+}
+
+TEST_F(Borrower, a_blocking_command_spares_a_lost_release_a_tenth_of_its_time_and_50_ms_at_most) {
+    constexpr std::array<std::string_view, 2> release{"DEL", "k"};
+    const auto taken = access->here().take({}, {}); // so that each call ends at its deadline, with nothing sent
+    const auto time_spared = [&](lease_clock::duration time) {
+        const auto begun = waiting_clock::now();
+        auto spared = lease_clock::duration::zero();
+        one_thread_clock::while_sleeping = [&] { spared = waiting_clock::now() - begun; };
+        lock.block(wait_for_call, in(time), {}, ec);
+        one_thread_clock::while_sleeping = nullptr;
+        return spared;
+    };
+    EXPECT_EQ(time_spared(200ms), 0ms);
+    there.connecting = stream::progress::pending;
+    lock.entrust(release, {}, ec);
+    EXPECT_EQ(time_spared(200ms), 20ms);
+    EXPECT_EQ(time_spared(600ms), 50ms);
+    there.connecting = stream::progress::connected;
+    time_spared(100ms);
+    EXPECT_EQ(there.heard, (std::vector<argv>{{"DEL", "k"}}));
 }
 
 TEST_F(Borrower, does_not_unblock_while_the_server_pauses_writes) {

@@ -90,8 +90,12 @@ TEST_F(MasterCheck, a_login_makes_earlier_questions_void) {
 TEST_F(MasterCheck, needs_no_second_opinion_about_a_server_that_has_really_been_the_master) {
     const endpoint first = to.server();
     const endpoint second{.port = 7000};
+    const auto go_on_as = [&](const session& other) {
+        std::destroy_at(&to);
+        std::construct_at(&to, other);
+    };
     const auto log_in_at = [&](const endpoint& master) {
-        to = session{master, {}, std::make_shared<test::fake_source>(there)};
+        go_on_as({master, {}, std::make_shared<test::fake_source>(there)});
         check.note_login(clock::now());
     };
     const auto with_sentinels = to;
@@ -100,7 +104,7 @@ TEST_F(MasterCheck, needs_no_second_opinion_about_a_server_that_has_really_been_
     ASSERT_TRUE(has_moved);
     log_in_at(second);
     log_in_at(first); // the second one has crashed
-    to = with_sentinels;
+    go_on_as(with_sentinels);
     EXPECT_EQ(after(500ms), "ask and wait;");
     EXPECT_TRUE(has_moved);
 }

@@ -28,10 +28,8 @@ public:
 
     credentials_call() = default;
     /// A copy belongs to another connection, and makes its own calls.
-    /// @{
     credentials_call(const credentials_call& /*other*/) noexcept {}
-    credentials_call& operator=(const credentials_call& /*other*/) noexcept { return *this; } // NOLINT(cert-oop54-cpp)
-    /// @}
+    credentials_call& operator=(const credentials_call&) = delete;
     /// Waits for a call that is running, because the program may destroy what the function refers to next.
     ~credentials_call() { wait(); }
 
