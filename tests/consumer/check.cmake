@@ -153,6 +153,21 @@ if(WAY STREQUAL "wrong_version")
             message(FATAL_ERROR "version ${wrong} was not refused for its version:\n${errors}")
         endif()
     endforeach()
+
+    # A project that can do without distlock goes on as it was, and is told what to install.
+    file(WRITE ${SCRATCH}/optional/CMakeLists.txt [[
+        cmake_minimum_required(VERSION 3.22)
+        project(optional CXX)
+        find_package(distlock COMPONENTS distlock hiredis)
+        message("found: ${distlock_FOUND}, modules: '${CMAKE_MODULE_PATH}'")
+    ]])
+    foreach(hidden IN ITEMS OFF ON)
+        execute_process(COMMAND ${cmake} -S ${SCRATCH}/optional -B ${SCRATCH}/optional/${hidden} ${installed}
+                                -D CMAKE_DISABLE_FIND_PACKAGE_hiredis=${hidden}
+                        OUTPUT_QUIET ERROR_VARIABLE errors_${hidden} COMMAND_ERROR_IS_FATAL ANY)
+    endforeach()
+    expect("found: 1, modules: ''" "${errors_OFF}")
+    expect("libhiredis-dev.*found: 0, modules: ''" "${errors_ON}")
     return()
 endif()
 
