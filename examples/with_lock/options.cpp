@@ -43,9 +43,10 @@ process, its children may get only KILL.)
 A command that stops only itself keeps the lock and the terminal, until with_lock gets TERM or HUP.
 Ctrl-C and Ctrl-Z work too, unless the command has taken the terminal over, as a shell does.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
-ended the command, that is ended too. with_lock runs as two processes: if both get KILL or STOP, nobody
-is left to end what the command has started. If the second gets KILL, the first kills all its children,
-also those that it has inherited by "exec with_lock". It cannot end another user's processes: write
+ended the command, or with_lock has got TERM, that is ended too.
+with_lock runs as two processes: if both get KILL or STOP, nobody is left to end what the command has
+started. If the second gets KILL, the first kills all its children, also those that it has inherited
+by "exec with_lock". It cannot end another user's processes: write
 "sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
 
 If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt

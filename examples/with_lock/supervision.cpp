@@ -57,7 +57,8 @@ int supervision::run() {
         wait_for_news();
     }
     const int code = WIFSIGNALED(status_) ? exit_code::signalled + WTERMSIG(status_) : WEXITSTATUS(status_);
-    if (WIFSIGNALED(status_) || (code > exit_code::signalled && has_got(code - exit_code::signalled))) {
+    if (WIFSIGNALED(status_) || has_got(SIGTERM) ||
+        (code > exit_code::signalled && has_got(code - exit_code::signalled))) {
         end_all(); // it was cut short, so its children may still be at work
     }
     return code;

@@ -228,6 +228,11 @@ signals)
     kill -TERM "$pid"
     ends_with_child 'a command that has answered TERM with its exit code'
 
+    start_with_child "trap 'exit 1' TERM"
+    kill -TERM "$pid"
+    ends 'a command that has answered TERM with another exit code' 1
+    gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
+
     start_with_child "trap 'echo >\"$folder/termed\"' TERM; trap 'exit 143' HUP"
     kill -TERM "$pid"
     eventually there termed
