@@ -93,6 +93,54 @@ TEST_F(ClusterBorrower, after_a_stop_it_still_waits_for_a_far_node_to_answer_an_
     lock.obey(nullptr);
 }
 
+// Such a server never says MOVED.
+TEST_F(ClusterBorrower, leaves_a_former_master_that_refuses_the_login) {
+    for (const auto* const refusal :
+         {"-NOAUTH required\r\n", "-ERR max number of clients reached\r\n", "-DENIED\r\n"}) {
+        ASSERT_TRUE(is_served());
+        auto& former = servers.at(static_cast<std::size_t>(master++));
+        former.is_closing = true;
+        former.while_connecting = [&] { former.is_closing = false; };
+        former.client_answers["INFO"] = refusal;
+        test::waiting_clock::time += 1min;
+        EXPECT_TRUE(is_served()) << refusal;
+    }
+}
+
+TEST_F(ClusterBorrower, a_password_that_is_wrong_everywhere_is_reported_even_if_a_node_hangs) {
+    ASSERT_TRUE(is_served());
+    servers[0].is_closing = true;
+    servers[0].while_connecting = [&] { servers[0].is_closing = false; };
+    for (auto& each : servers) {
+        each.client_answers["INFO"] = "-NOAUTH required\r\n";
+        each.delay = 1ms;
+    }
+    servers[5].is_silent = true;
+    test::waiting_clock::time += 1min;
+    for (int call = 0; call < 3; ++call) {
+        EXPECT_EQ(lock.execute(del, test::waiting_clock::now() + 300ms, ec), reply::error("NOAUTH required"));
+    }
+}
+
+TEST_F(ClusterBorrower, sends_nothing_to_a_plain_server_that_has_got_the_address_of_a_master) {
+    ASSERT_TRUE(is_served());
+    master = 1;
+    servers[0].heard.clear();
+    servers[0].is_closing = true;
+    servers[0].while_connecting = [&] { servers[0].is_closing = false; };
+    servers[0].is_a_node = "-ERR This instance has cluster support disabled\r\n";
+    test::waiting_clock::time += 1min;
+    EXPECT_TRUE(is_served());
+    EXPECT_TRUE(servers[0].heard.empty());
+}
+
+TEST_F(ClusterBorrower, uses_a_node_that_forbids_asking) {
+    for (auto& each : servers) {
+        each.is_a_node = "-NOPERM this user has no permissions to run the 'asking' command\r\n";
+    }
+    EXPECT_TRUE(is_served());
+}
+
 TEST_F(ClusterBorrower, a_release_does_not_wait_for_every_node_that_hangs) {
     hang(6);
     EXPECT_LE(test::time_taken_by([&] { lock.entrust(del, no_deadline, ec); }), 2500ms);
@@ -169,6 +217,24 @@ TEST_F(ClusterBorrower, commands_whose_replies_are_read_later_deliver_a_kept_rel
     servers[5].is_down = false;
     lock.send(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec);
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+}
+
+TEST_F(ClusterBorrower, many_kept_releases_get_a_tenth_of_the_time_at_most) {
+    master = 5;
+    servers[5].answer = [](const test::resp::argv&) { return "-TRYAGAIN the slot is moving\r\n"; };
+    for (int i = 0; i < 101; ++i) {
+        lock.entrust(del, no_deadline, ec);
+    }
+    const auto sends_after = [&](lease_clock::duration pause) {
+        test::waiting_clock::time += pause;
+        servers[5].heard.clear();
+        lock.settle_releases(no_deadline);
+        return servers[5].has_heard({"DEL", "k"});
+    };
+    servers[5].while_sending = [] { test::waiting_clock::time += 100ms; };
+    EXPECT_TRUE(sends_after(1s));
+    EXPECT_FALSE(sends_after(899ms));
+    EXPECT_TRUE(sends_after(1ms));
 }
 
 TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {

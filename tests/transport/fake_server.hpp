@@ -77,7 +77,8 @@ struct one_thread_clock : waiting_clock {
 /// A server that answers as soon as it is asked. An empty answer stands for silence.
 struct fake_server {
     std::function<std::string(const resp::argv&)> answer = [](const resp::argv&) { return "+OK\r\n"; };
-    std::string rights = ":1\r\n"; // the answer to the question whether we may run scripts
+    std::string rights = ":1\r\n";     // the answer to the question whether we may run scripts
+    std::string is_a_node = "+OK\r\n"; // the answer to the ASKING of a login
     bool is_down = false;
     bool pauses_writes = false;
     bool is_silent = false;          // its answers are held back
@@ -182,8 +183,12 @@ public:
         arrives_at_ = waiting_clock::now() + to_.delay;
         sent_ += octets;
         while (const auto next = resp::read_command(sent_)) {
-            to_.hear(number_, next->words);
             sent_.erase(0, next->length);
+            if (next->words[0] == "ASKING" && sent_.starts_with("*2\r\n$6\r\nCLIENT")) {
+                to_.answers[number_] += to_.is_a_node;
+            } else {
+                to_.hear(number_, next->words);
+            }
         }
         return octets.size();
     }

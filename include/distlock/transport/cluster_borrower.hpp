@@ -197,6 +197,11 @@ private:
     static reply endless_redirections() {
         return reply::error("TRYAGAIN the cluster's nodes keep redirecting to each other");
     }
+    /// True if the node that gave this reply cannot tell us that its slots have moved. CLUSTERDOWN: it is cut off, or was removed from its cluster.
+    static bool may_be_replaced(const reply& answer) noexcept {
+        return answer.is_error() &&
+               (protocol::has_code(answer.text(), "CLUSTERDOWN") || protocol::turns_us_away(answer.text()));
+    }
     static bool is_refused(const reply& release) noexcept {
         return release.is_error() && protocol::may_release_later(release.text(), {});
     }
@@ -264,8 +269,7 @@ private:
         if (!answer.is_error()) {
             return std::nullopt;
         }
-        if (protocol::has_code(answer.text(), "CLUSTERDOWN")) {
-            // It may be cut off from the others, and not know that they have replaced it.
+        if (may_be_replaced(answer)) {
             here().ask_last(by);
             here().suspect();
         } else if (protocol::has_code(answer.text(), "MOVED")) {
@@ -331,10 +335,10 @@ private:
                 }
                 continue;
             }
-            // The slot may have a new master. A node that was removed from its cluster may go on running, and says CLUSTERDOWN instead of MOVED.
+            // The slot may have a new master.
             const bool may_be_gone =
                 ec ? ec == errc::unreachable && now - begun < here().longest_search() && !stop.stop_requested()
-                   : answer.is_error() && protocol::has_code(answer.text(), "CLUSTERDOWN");
+                   : may_be_replaced(answer);
             const auto* const other =
                 i == 0 && may_be_gone ? here().master_of(*slot, deadline, stop, reason_, refusal_) : nullptr;
             if (other == nullptr || other == to) {

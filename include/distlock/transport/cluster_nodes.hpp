@@ -142,7 +142,7 @@ public:
         const std::lock_guard guard{monitor_};
         std::swap(search, unfinished_);
         if (found.ranges.empty()) {
-            is_stale_ = true;
+            is_stale_ = is_stale_ || !found.refusal; // with a wrong password, each search would only delay the error
             why = "cannot get the slot map: " + found.why;
             refusal = std::move(found.refusal);
             return masters_[slot];
@@ -165,7 +165,10 @@ public:
     /// `is_silent`: its caller has just waited for that master in vain.
     void keep(std::span<const std::string_view> argv, std::uint16_t slot, bool is_silent) {
         const std::lock_guard guard{monitor_};
-        releases_.push_back({{argv.begin(), argv.end()}, slot, is_silent, Clock::now()});
+        releases_.push_back({{argv.begin(), argv.end()}, slot, Clock::now()});
+        if (is_silent) {
+            silent_at_[masters_[slot]] = Clock::now();
+        }
         has_releases_ = true;
     }
     bool has_releases() const noexcept { return has_releases_; }
@@ -176,19 +179,21 @@ public:
         }
         constexpr std::chrono::seconds lately{2}; // later, another master may have taken over
         const std::lock_guard guard{monitor_};
-        const auto now = Clock::now();
-        return std::ranges::any_of(releases_, [&](const release& each) {
-            return each.is_silent && now - each.kept_at < lately && masters_[each.slot] == masters_[slot];
-        });
+        const auto found = silent_at_.find(masters_[slot]);
+        return found != silent_at_.end() && Clock::now() - found->second < lately;
     }
-    /// Sends kept releases and reads their replies, without waiting.
+    /// Sends kept releases and reads their replies, without waiting. A dead shard may have thousands, which get a tenth of the time at most.
     void see_to_releases() {
         constexpr std::chrono::milliseconds calm{100};
+        constexpr std::size_t many = 100;
         if (!has_releases_) {
             return;
         }
         const std::lock_guard guard{monitor_};
         const auto now = Clock::now();
+        if (releases_.size() > many && now < rests_until_) {
+            return;
+        }
         std::vector<const node*> visited; // each only once, because for a dead one that is an attempt to connect
         std::erase_if(releases_, [&](release& each) {
             if (each.asked && std::ranges::find(visited, each.to) == visited.end()) {
@@ -197,7 +202,9 @@ public:
             }
             if (each.asked && each.asked->is_settled()) {
                 const auto& answer = each.asked->answer;
-                each.is_silent = each.is_silent && each.asked->ec;
+                if (!each.asked->ec) {
+                    silent_at_.erase(each.to);
+                }
                 if (!each.asked->ec &&
                     !(answer.is_error() && protocol::may_release_later(answer.text(), now - each.kept_at))) {
                     return true;
@@ -218,13 +225,13 @@ public:
             return false;
         });
         has_releases_ = !releases_.empty();
+        rests_until_ = now + 10 * (Clock::now() - now);
     }
 
 private:
     struct release {
         std::vector<std::string> argv;
         std::uint16_t slot;
-        bool is_silent;
         time_point kept_at;
         time_point asked_at{};
         const node* to = nullptr;     // that was asked
@@ -238,7 +245,7 @@ private:
         auto& found = all_[where.text()];
         if (!found.to) {
             sources_.reserve(all_.size());
-            found = {where, std::make_shared<server_access<Clock>>(reach_(where)), newest_};
+            found = {where, std::make_shared<server_access<Clock>>(reach_(where).to_a_cluster_node()), newest_};
             newest_ = &found;
             sources_.push_back(&found);
         }
@@ -288,6 +295,9 @@ private:
     bool is_stale_ = true;
     map_search<Clock> unfinished_;
     std::list<release> releases_;
+    std::map<const node*, time_point>
+        silent_at_;            // when a caller last waited for that node's answer to a release in vain
+    time_point rests_until_{}; // see see_to_releases()
     std::atomic<bool> has_releases_{false};
 };
 
