@@ -257,14 +257,19 @@ for i = 1, #KEYS, step do
         -- which grow slowly while the same client keeps the lock.
         if last or waiter(0) == token then
           local left = call('pttl', lock)
-          if holders < alone then left = (call('zrange', lock, 0, 0, 'withscores')[2] or 0) - now end
+          if holders < alone then
+            local soonest = call('zrange', lock, 0, 0, 'withscores')
+            left = (soonest[2] or 0) - now
+            -- Nobody calls when a min_hold ends, and an idle server ends a BLPOP up to 100 ms late. The client sleeps short pauses itself.
+            if (soonest[1] or ''):find('^released') and waiter(0) == token then pause = math.min(pause, math.max(left - 100, 25)) end
+          end
           local at = overtaken_at(left)
           if at > 0 then pause = math.min(pause, 10 + now % 11 + math.floor(math.abs(now - at) / 4000)) end
           if left >= 0 then pause = math.min(pause, left + 1) end
         end
         -- An old call is of no use any more. If the server refuses this key, nobody can be woken, and everybody has to ask often.
         if type(pcall_('del', waiting .. '.' .. token)) == 'table' then pause = math.min(pause, 100) end
-        -- Nobody calls when a min_hold ends, and an idle server ends a BLPOP late. So the first in the line sleeps by its own clock.
+        -- During the min_hold of an exclusive lock nobody else can leave, so the first in the line sleeps all of it by its own clock.
         if held == 'released' and waiter(0) == token then ring(token, pause) end
       end
       return {0, pause or 1000, (i - 1) / step + 1}
@@ -294,6 +299,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "d96c56ba0ecfc7dcdbbd232e8a43004d4d66bafb"};
+inline constexpr script line_script{line_text.text(), "0b53ecb8bd431aaa3a37050a07c77898fca97fa3"};
 
 } // namespace distlock::protocol

@@ -211,7 +211,11 @@ TEST_F(Line, the_first_waiter_keeps_listening_while_min_hold_keeps_one_of_severa
     ask_for_permit(me);
     run_line("release", other, "150");
     EXPECT_EQ(simulated_.run({"BLPOP", "k:distlock.waiting{k}." + me, "1"}).elements().at(1).text(), "0");
-    EXPECT_EQ(ask_for_permit(me), 151);
+    // An idle server would end a longer wait up to 100 ms late, so the waiter sleeps the last part itself, in steps.
+    EXPECT_EQ(ask_for_permit(me), 50);
+    EXPECT_EQ(ask_for_permit(std::string(32, 'd')), 151) << "it is not the first";
+    run_line("release", std::string(32, 'c'), "90");
+    EXPECT_EQ(ask_for_permit(me), 25);
 }
 
 // Some hosted servers do. (The simulated one does not, so the refusals are written into the script.)

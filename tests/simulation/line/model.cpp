@@ -124,6 +124,11 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
             pause = std::min(pause, ends - now_ + 1);
         }
     }
+    // (Of members with the same score, a zset lists the first by name first, as this map does.)
+    const auto soonest = std::ranges::min_element(holders_, {}, [](const auto& each) { return each.second; });
+    if (soonest != holders_.end() && soonest->first.starts_with("released.") && line_.front().token == q.token) {
+        pause = std::min(pause, std::max<std::int64_t>(soonest->second - now_ - 100, 25));
+    }
     if (alone_ && holders_.contains("released") && line_.front().token == q.token) {
         ring(q.token, pause);
     }
