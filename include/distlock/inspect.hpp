@@ -7,6 +7,7 @@
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/no_connection.hpp"
 #include "distlock/detail/token.hpp"
+#include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/exchange.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/holder.hpp"
@@ -85,6 +86,14 @@ std::optional<lock_info> inspect(Conn& conn, std::string_view key) {
     }
     return found;
 }
+
+/// It looks at one key at a time.
+/// @{
+template <connection Conn, clock_source Clock = lease_clock>
+std::optional<lock_info> inspect(Conn&, detail::several_keys, std::error_code&, std::string* = nullptr) = delete;
+template <connection Conn, clock_source Clock = lease_clock>
+std::optional<lock_info> inspect(Conn&, detail::several_keys) = delete;
+/// @}
 
 /// Gives a readable compile error if, for example, a URL is passed instead of a connection.
 template <detail::not_a_connection Other, class... More>

@@ -4,6 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
 #include "distlock/detail/no_connection.hpp"
+#include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/acquirer.hpp"
 #include "distlock/engine/basic_lock.hpp"
 #include "distlock/engine/queue.hpp"
@@ -40,6 +41,8 @@ public:
     /// As redis_lock's constructor. Repeated keys count once.
     multi_lock(Conn& conn, std::vector<std::string> keys, lock_options options = {})
         : multi_lock{in_order{std::move(keys)}, conn, std::move(options)} {}
+    /// `{{"a", "b"}}` is not two keys.
+    multi_lock(Conn&, detail::keys_in_double_braces, lock_options = {}) = delete;
 
 private:
     struct in_order {

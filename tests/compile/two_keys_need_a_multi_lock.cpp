@@ -2,6 +2,7 @@
 #include "silent_connection.hpp"
 
 #include <distlock/fair_lock.hpp>
+#include <distlock/inspect.hpp>
 #include <distlock/multi_lock.hpp>
 #include <distlock/mutex.hpp>
 #include <distlock/process_lock.hpp>
@@ -13,7 +14,7 @@
 using conn = silent_connection;
 using plain = distlock::redis_lock<conn>;
 
-void use(conn& server, const distlock::server& any, const char* first, const char* last) {
+void use(conn& server, const distlock::server& any, const char* first, const char* last, std::error_code& ec) {
     distlock::multi_lock both{server, {"a", "bc"}};
     distlock::redis_lock range{server, {first, last}};
 #ifdef REJECT
@@ -24,7 +25,14 @@ void use(conn& server, const distlock::server& any, const char* first, const cha
     distlock::process_lock<plain> all(server, {"a", "bc"});                                     // says: ambiguous
     distlock::recursive_lock<plain> again(server, {"a", "bc"}, {}, distlock::retry::backoff{}); // says: ambiguous
     distlock::mutex older(any, {"a", "bc"});                                                    // says: ambiguous
+    distlock::multi_lock<conn> nested(server, {{"a", "bc"}});                                   // says: ambiguous
+    distlock::inspect(server, {"a", "bc"});                                                     // says: ambiguous
+    distlock::inspect(server, {"a", "bc"}, ec);                                                 // says: ambiguous
 #else
+    distlock::multi_lock none{server, {}};
+    distlock::multi_lock one{server, {{"a"}}};
+    distlock::multi_lock each{server, {{"a"}, {"bc"}}};
+    distlock::inspect(server, {"a"}, ec);
     distlock::process_lock<plain> all{server, {"a"}};
     distlock::recursive_lock<plain> again{server, "a", {}, distlock::retry::backoff{}};
     distlock::mutex older{any, {"a"}};
