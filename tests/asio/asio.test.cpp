@@ -121,7 +121,12 @@ template <class Made, class First, class... More>
 constexpr bool takes_two_literals = requires(First& first, More... more) {
     Made(first, {"a", "bc"}, more...);
 };
+template <class Made>
+constexpr bool takes_them_in_double_braces = requires(asio_pool& over) {
+    Made(over, {{"a", "bc"}});
+};
 static_assert(takes_two_literals<asio_multi_lock, asio_pool>);
+static_assert(!takes_them_in_double_braces<asio_multi_lock>);
 static_assert(!takes_two_literals<asio_lock, asio_pool>);
 static_assert(!takes_two_literals<asio_semaphore, asio_pool, int>);
 static_assert(takes_two_literals<asio_cluster_pool, asio_pool::executor_type>);
@@ -742,6 +747,29 @@ TEST_F(asio_test, AnOwnerThatLocksAgainDoesNotWaitBehindOthers) {
         co_await owner.async_lock(asio::redirect_error(asio::use_awaitable, ec));
         EXPECT_EQ(std::error_code{ec}, std::errc::resource_deadlock_would_occur);
         owner.unlock();
+    });
+}
+
+// Otherwise it would wait behind others that wait for this key.
+TEST_F(asio_test, ReleasesWhatALostLeaseHasLeftBeforeItLocksAgain) {
+    run([&]() -> task {
+        asio_lock owner{redis, "k", {.ttl = 1min}};
+        asio_lock rival{redis, "k"};
+        co_await owner.async_lock(asio::use_awaitable);
+        const auto token = text({"GET", "k"});
+        bool rival_was_first = false;
+        rival.async_lock(callback{[&](std::error_code) {
+            rival_was_first = true;
+            rival.unlock();
+        }});
+        co_await until([&] { return has("k:distlock.waiting{k}"); });
+        ask({"SET", "k", "thief"});
+        EXPECT_FALSE(co_await owner.async_extend(1min, asio::use_awaitable));
+        ask({"SET", "k", token}); // as if a renewal had been answered too late
+        const auto begun = lease_clock::now();
+        EXPECT_TRUE(co_await owner.async_try_lock_for(20s, asio::use_awaitable));
+        EXPECT_LT(lease_clock::now() - begun, 20s) << "at its deadline it would ask anyway";
+        EXPECT_TRUE(rival_was_first);
     });
 }
 

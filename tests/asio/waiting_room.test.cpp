@@ -93,6 +93,32 @@ TEST_F(WaitingRoom, after_one_whose_time_was_over_it_is_the_turn_of_who_has_most
     EXPECT_EQ(asked, "acbde");
 }
 
+// A search for the one with most time after each of them would take quadratic time.
+TEST_F(WaitingRoom, waiters_that_are_cancelled_together_leave_in_order) {
+    std::stop_source cancel;
+    stop = cancel.get_token();
+    enter("a", std::nullopt, [&] {
+        stop = cancel.get_token();
+        enter("b", 100ms);
+        enter("c", std::nullopt);
+        cancel.request_stop();
+        result.ec = errc::cancelled;
+    });
+    loop.run();
+    EXPECT_EQ(asked, "abc");
+}
+
+TEST_F(WaitingRoom, waiters_whose_times_are_all_over_leave_in_order_after_one_search) {
+    enter("a", 100ms, [&] {
+        enter("b", 110ms);
+        enter("c", 120ms);
+        enter("d", 130ms);
+        loop.time += 1s;
+    });
+    loop.run();
+    EXPECT_EQ(asked, "adbc");
+}
+
 TEST_F(WaitingRoom, those_that_have_enough_time_keep_their_order) {
     enter("a", 100ms, [&] {
         enter("b", 20s);

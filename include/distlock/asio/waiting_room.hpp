@@ -8,8 +8,8 @@
 
 #include <algorithm>
 #include <chrono>
-#include <deque>
 #include <functional>
+#include <list>
 #include <map>
 #include <memory>
 #include <optional>
@@ -36,6 +36,9 @@ class waiting_room {
 public:
     using time_point = lease_clock::time_point;
 
+    struct waiter;
+    using line = std::list<std::shared_ptr<waiter>>;
+
     struct waiter {
         /// Runs the whole operation. If the second argument is not null, the operation fails at once with that failure, which
         /// another waiter has just had.
@@ -45,7 +48,8 @@ public:
         std::optional<time_point> deadline;       ///< then it asks the server once more itself
         std::string_view keys{};                  ///< if it needs further keys, its failures may be due to those
 
-        std::optional<time_point> since{}; ///< when it began to wait here
+        std::optional<typename line::iterator> place{}; ///< while it is queued
+        std::optional<time_point> since{};              ///< when it began to wait here
         /// The one before it has given up, so the time since then counts as time without an answer.
         bool is_outage = false;
         std::stop_token stop{};
@@ -64,7 +68,7 @@ public:
             ask(*who);
             return;
         }
-        at->second.push_back(who);
+        who->place = at->second.insert(at->second.end(), who);
         who->since = on_.now();
         const auto leave = [this, which = std::weak_ptr{who}] {
             if (auto it = which.lock()) { // else this object may be gone too
@@ -78,10 +82,9 @@ public:
     }
 
 private:
-    using line = std::deque<std::shared_ptr<waiter>>;
-
     void ask(waiter& who) {
         const std::string question{who.question};
+        const bool had_time = !who.deadline || on_.now() < *who.deadline;
         const auto met = who.ask(who, nullptr);
         const auto at = lines_.find(question);
         auto& others = at->second;
@@ -105,24 +108,25 @@ private:
             lines_.erase(at);
             return;
         }
-        const bool was_late = met.ec || (who.deadline && on_.now() >= *who.deadline);
+        // Thousands may be cancelled or run out of time together. A search after each of them would take quadratic time.
+        const bool was_late =
+            had_time && !who.stop.stop_requested() && (met.ec || (who.deadline && on_.now() >= *who.deadline));
         const auto next = take(others, was_late ? first_with_time(others, on_.now()) : others.begin());
         next->is_outage = is_affected(next);
         on_.start([this, next] { ask(*next); }, true);
     }
     /// Called when a waiter is cancelled or its deadline has passed.
     void ask_early(const std::shared_ptr<waiter>& who) {
-        if (const auto at = lines_.find(who->question); at != lines_.end()) {
-            if (const auto found = std::ranges::find(at->second, who); found != at->second.end()) {
-                take(at->second, found);
-                who->ask(*who, nullptr);
-            }
+        if (who->place) {
+            take(lines_.find(who->question)->second, *who->place);
+            who->ask(*who, nullptr);
         }
     }
 
     static std::shared_ptr<waiter> take(line& from, typename line::iterator which) {
         auto taken = std::move(*which);
         from.erase(which);
+        taken->place.reset();
         taken->on_stop.reset();
         taken->alarm.reset();
         return taken;

@@ -15,10 +15,12 @@ namespace distlock::detail {
 template <class Waiters, class Predicate>
 auto first_with_time(Waiters& all, lease_clock::time_point now, Predicate is_candidate) {
     const auto enough = now + std::chrono::seconds{1};
-    return std::ranges::max_element(all, {}, [&](const auto& each) {
+    const auto time_of = [&](const auto& each) {
         return is_candidate(each) ? std::min(std::optional{each->deadline}.value_or(enough), enough)
                                   : lease_clock::time_point::min();
-    });
+    };
+    const auto found = std::ranges::find(all, enough, time_of); // usually among the first
+    return found != all.end() ? found : std::ranges::max_element(all, {}, time_of);
 }
 template <class Waiters>
 auto first_with_time(Waiters& all, lease_clock::time_point now) {
