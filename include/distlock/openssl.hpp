@@ -8,6 +8,7 @@
 #include "distlock/transport/socket_stream.hpp"
 #include "distlock/transport/stream.hpp"
 
+#include <openssl/crypto.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <unistd.h>
@@ -27,6 +28,10 @@ namespace distlock {
 ///
 /// TLS 1.2 or later. The server's certificate is always verified, and has to name the host. Files are in PEM format and are read once,
 /// when this is assigned to the option; copies of the options share the result.
+///
+/// This keeps OpenSSL from cleaning up at exit(), unless the program has used OpenSSL before. If yours does, begin it with
+/// `OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr)`, or destroy all locks and watchdogs before it exits. Otherwise a watchdog that is connecting
+/// during exit() can crash, and a global lock cannot connect for its release.
 struct openssl {
     std::string ca_file{};          ///< authorities to trust; if this and ca_directory are empty: those of the system
     std::string ca_directory{};     ///< the same, as a directory prepared by `openssl rehash`
@@ -56,6 +61,10 @@ private:
         if (certificate_file.empty() && !key_file.empty()) {
             refuse("a key_file needs a certificate_file");
         }
+#ifdef OPENSSL_INIT_NO_ATEXIT
+        // Otherwise exit() frees what a watchdog may still be using. Only the program's first use of OpenSSL decides this (crypto/init.c).
+        OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
+#endif
         ERR_clear_error();
         detail::openssl_ptr<SSL_CTX> made{SSL_CTX_new(TLS_client_method())};
         auto* const context = made.get();

@@ -26,6 +26,7 @@
 #include <cerrno>
 #include <chrono>
 #include <cstddef>
+#include <cstdlib>
 #include <functional>
 #include <limits>
 #include <memory>
@@ -491,6 +492,17 @@ TEST_F(OpenSsl, Sentinels) {
         lock.unlock();
         EXPECT_EQ(run(conn, {"ACL", "WHOAMI"}).text(), "visitor");
     }
+}
+
+// A watchdog may be connecting while the program exits, and a global lock may have to connect for its release.
+TEST(OpenSslDeathTest, stays_usable_while_the_program_exits) {
+    GTEST_FLAG_SET(death_test_style, "threadsafe"); // a new process, which has not used OpenSSL yet
+    const auto use_and_exit = [] {
+        static_cast<void>(std::atexit([] { std::_Exit(OPENSSL_init_ssl(0, nullptr) == 1 ? 0 : 1); }));
+        const hiredis_options how{.tls = openssl{}};
+        std::exit(2); // NOLINT(concurrency-mt-unsafe): there is one thread
+    };
+    EXPECT_EXIT(use_and_exit(), testing::ExitedWithCode(0), "");
 }
 
 } // namespace
