@@ -37,7 +37,8 @@ public:
     /// The watchdog has not been able to renew the lease so far, and only `remaining` is left (lock_options::danger_zone).
     virtual void endangered(std::string_view /*key*/, duration /*remaining*/) {}
     /// The lease was lost. Called once for each lease, after its stop token is stopped. So the owner may have begun its next lease
-    /// by now: if it locks again after a loss, do not unlock from here, and do not take this for the state of the lock.
+    /// by now: if it locks again after a loss, do not unlock from here, and do not take this for the state of the lock. Nor read
+    /// token() or last_error() then, whose texts the owner may be changing.
     virtual void lost(std::string_view /*key*/, loss_reason /*why*/) {}
     /// The lock was released after it had been held for `held`. unlock() does not wait for the server, so this is
     /// called during the next call on the lock, or when the lock is destroyed. `unknown`: the server's answer was lost.

@@ -581,6 +581,30 @@ TEST_F(Watchdog, a_renewal_that_it_has_given_up_does_not_prevent_a_hand_over_for
     EXPECT_NE(lock.detach(ec), "") << lock.last_error();
 }
 
+// For the thread sanitizer.
+TEST_F(Watchdog, lets_an_observer_read_the_lock_while_the_owner_locks_again) {
+    struct reader : observer {
+        void lost(std::string_view, loss_reason) override {
+            while (!is_locked_again.load(std::memory_order_relaxed)) { // which orders nothing
+                std::this_thread::yield();
+            }
+            EXPECT_GT(lock->fence(), 0U);
+            EXPECT_TRUE(lock->stop_token().stop_possible());
+        }
+        lock_type* lock = nullptr;
+        std::atomic<bool> is_locked_again{false};
+    } reads;
+    lock_type lock{redis, "k", {.ttl = 1min, .fenced = true, .watchdog = &dog, .observe = &reads}};
+    reads.lock = &lock;
+    lock.lock();
+    const auto stop = lock.stop_token();
+    lock.extend(41s); // so that a renewal is due soon
+    ask({"DEL", "k"});
+    EXPECT_TRUE(eventually([&] { return stop.stop_requested(); }));
+    lock.lock();
+    reads.is_locked_again.store(true, std::memory_order_relaxed);
+}
+
 /// A `credentials` function that hangs for as long as the test wants.
 struct token_service {
     std::atomic<bool> hangs{false};

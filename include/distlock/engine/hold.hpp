@@ -51,6 +51,7 @@ public:
         longest_ttl_ = ttl;
         is_unanswered_ = false;
         loss_ = loss_reason::none;
+        const std::lock_guard guard{stop_mutex_}; // an observer that hears of the last loss may ask for the token
         stop_ = std::stop_source{std::nostopstate};
         active_ = true;
     }
