@@ -338,6 +338,17 @@ TEST(RenewalRoundsLimit, is_a_second_unless_a_lease_in_trouble_would_delay_a_hea
     }
 }
 
+// Far from the server it could never be renewed otherwise.
+TEST_F(RenewalRounds, give_a_lease_in_trouble_twice_the_time_of_a_usual_answer) {
+    server.delays = {{"a", 300ms}, {"b", 300ms}};
+    add("a").held_others_up = true;
+    run_until(6100ms);
+    add("b", {.ttl = 6s}); // due at 8.1 s and 10.1 s
+    run_until(10s);
+    EXPECT_EQ(server.renewals.back(), "a at 10000");
+    EXPECT_EQ(server.limits.back(), 600);
+}
+
 TEST_F(RenewalRounds, find_a_healthy_lease_behind_any_number_in_trouble) {
     for (int i = 0; i < 1000; ++i) {
         add(std::to_string(i)).held_others_up = true;
