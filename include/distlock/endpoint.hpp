@@ -153,7 +153,7 @@ inline endpoint parse_url(std::string_view url) {
     }
     if (!query.empty()) {
         if (!query.starts_with("db=")) {
-            detail::refuse_url("it has an unknown parameter (db is known)");
+            detail::refuse_url("it has a parameter that is unknown, or does not fit its scheme (db fits every one)");
         }
         out.database = detail::url_number(query.substr(3), 65535, bad_database);
     }

@@ -27,7 +27,8 @@ enum class loss_reason : std::uint8_t {
     expired,
     /// Another owner has the key.
     taken,
-    /// It ran out by the local clock while the server could not be reached to extend it.
+    /// It ran out by the local clock while the server could not be reached to extend it, or refused the watchdog's renewals. To learn the
+    /// reason, call extend() before that, for example after observer::endangered().
     unreachable,
 };
 

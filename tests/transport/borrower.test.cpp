@@ -634,6 +634,21 @@ TEST_F(Borrower, takes_the_last_connection_unless_it_has_failed_to_connect) {
     EXPECT_TRUE(all.take({}, {})->is_open());
 }
 
+TEST_F(Borrower, says_that_the_login_has_taken_too_long_and_whether_credentials_were_part_of_it) {
+    there.connecting = stream::progress::pending;
+    lock.execute(ping, in(10ms), ec);
+    there.connecting = stream::progress::connected;
+    there.is_silent = true;
+    lock.execute(ping, in(300ms), ec);
+    EXPECT_EQ(lock.last_error(), "logging in took too long");
+
+    const hiredis_options how{.credentials = [] { return credentials{}; }};
+    transport other{
+        std::make_shared<server_access<one_thread_clock>>(session{{}, how, std::make_shared<fake_source>(there)})};
+    other.execute(ping, in(300ms), ec);
+    EXPECT_EQ(other.last_error(), "getting the credentials and logging in took too long");
+}
+
 TEST_F(Borrower, credentials_may_throw_anything) {
     const hiredis_options how{.credentials = []() -> credentials { throw 42; }};
     transport other{

@@ -567,7 +567,7 @@ TEST_F(Conversation, gives_a_reason_if_the_time_ends_during_the_login) {
     const auto asked = ask({"PING"});
     EXPECT_FALSE(with->wait(*asked, bell, in(10ms)));
     with->give_up(*asked);
-    expect_failure(asked, errc::unreachable, "not connected in time");
+    expect_failure(asked, errc::unreachable, "logging in took too long");
 }
 
 TEST_F(Conversation, each_wait_for_a_release_tries_to_connect_once) {
