@@ -235,6 +235,10 @@ TEST_F(ClusterBorrower, many_kept_releases_get_a_tenth_of_the_time_at_most) {
     EXPECT_TRUE(sends_after(1s));
     EXPECT_FALSE(sends_after(899ms));
     EXPECT_TRUE(sends_after(1ms));
+    servers[5].while_sending = [] { test::waiting_clock::time += 1min; }; // the process is paused
+    EXPECT_TRUE(sends_after(1s));
+    EXPECT_FALSE(sends_after(999ms));
+    EXPECT_TRUE(sends_after(1ms));
 }
 
 TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {

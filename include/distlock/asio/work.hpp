@@ -162,8 +162,8 @@ struct asio_work {
             // Owners that can share the lock ask the server at once, and do not wait for each other's answers. Nor does the owner itself
             // wait for its error, because the others wait for the owner.
             if (limit.waits && limit.is_valid() && !limit.shares && !its->is_shared && !its->lock.owns_lock()) {
-                its->lock
-                    .unlock_without_waiting(); // the key of a lost lease may live on, and those in front would wait for it
+                // The key of a lost lease may live on, and those in front would wait for it.
+                its->lock.unlock_without_waiting();
                 its->server->waiting.enter(me, op->stop());
             } else {
                 ask(*me, nullptr);

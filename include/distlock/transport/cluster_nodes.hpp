@@ -182,7 +182,7 @@ public:
         const auto found = silent_at_.find(masters_[slot]);
         return found != silent_at_.end() && Clock::now() - found->second < lately;
     }
-    /// Sends kept releases and reads their replies, without waiting. A dead shard may have thousands, which get a tenth of the time at most.
+    /// Sends kept releases and reads their replies, without waiting. A dead shard may have thousands, which get about a tenth of the time.
     void see_to_releases() {
         constexpr std::chrono::milliseconds calm{100};
         constexpr std::size_t many = 100;
@@ -225,7 +225,9 @@ public:
             return false;
         });
         has_releases_ = !releases_.empty();
-        rests_until_ = now + 10 * (Clock::now() - now);
+        constexpr std::chrono::seconds longest_rest{1}; // the process may have been paused meanwhile
+        const auto ended = Clock::now();
+        rests_until_ = ended + std::min<lease_clock::duration>(9 * (ended - now), longest_rest);
     }
 
 private:
@@ -295,9 +297,8 @@ private:
     bool is_stale_ = true;
     map_search<Clock> unfinished_;
     std::list<release> releases_;
-    std::map<const node*, time_point>
-        silent_at_;            // when a caller last waited for that node's answer to a release in vain
-    time_point rests_until_{}; // see see_to_releases()
+    std::map<const node*, time_point> silent_at_; // see is_silent_at()
+    time_point rests_until_{};                    // see see_to_releases()
     std::atomic<bool> has_releases_{false};
 };
 
