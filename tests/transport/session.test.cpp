@@ -85,6 +85,14 @@ TEST_F(Session, a_refusal_is_told_without_the_password) {
     EXPECT_TRUE(hear(to, reply::error("ERR max number of clients reached"))) << "comes before any command";
 }
 
+TEST_F(Session, is_refused_if_the_database_cannot_be_selected) {
+    endpoint server;
+    server.database = 99;
+    session to{server, {}, nullptr};
+    login(to);
+    EXPECT_EQ(hear(to, reply::error("ERR DB index is out of range")), reply::error("ERR DB index is out of range"));
+}
+
 TEST_F(Session, ends_its_last_connection_if_that_was_left_behind) {
     session to{{}, {}, nullptr};
     login(to);
