@@ -27,7 +27,7 @@ add_library(distlock INTERFACE)
 add_library(distlock::distlock ALIAS distlock)
 target_compile_features(distlock INTERFACE cxx_std_20)
 target_link_libraries(distlock INTERFACE Threads::Threads)
-target_include_directories(distlock INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:include>)
+target_include_directories(distlock INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>)
 
 # distlock::hiredis is distlock::distlock plus <distlock/hiredis.hpp>. Without hiredis the target still exists and is
 # installed, but linking it is an error. CMake's message only names the missing target, so we put the advice in that

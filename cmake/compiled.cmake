@@ -27,6 +27,6 @@ set_target_properties(distlock_mutex PROPERTIES EXPORT_NAME mutex OUTPUT_NAME di
 target_compile_features(distlock_mutex INTERFACE cxx_std_11)
 # The options of a source file come last, behind any -std= of the project.
 set_property(SOURCE ${distlock_include}/distlock/mutex.cpp APPEND PROPERTY COMPILE_OPTIONS ${CMAKE_CXX20_STANDARD_COMPILE_OPTION})
-target_include_directories(distlock_mutex PUBLIC $<BUILD_INTERFACE:${distlock_include}> $<INSTALL_INTERFACE:include>)
+target_include_directories(distlock_mutex PUBLIC $<BUILD_INTERFACE:${distlock_include}>)
 target_link_libraries(distlock_mutex PRIVATE distlock::distlock ${distlock_libhiredis} $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>)
 target_compile_definitions(distlock_mutex PRIVATE $<$<TARGET_EXISTS:OpenSSL::SSL>:DISTLOCK_WITH_OPENSSL>)

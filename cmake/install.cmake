@@ -3,10 +3,12 @@
 # Nothing here depends on the processor, so everything goes under include/ and share/. The compiled targets are
 # installed as source.
 include(CMakePackageConfigHelpers)
+include(GNUInstallDirs)
 
 set(package_dir share/cmake/distlock)
-install(TARGETS distlock distlock_hiredis distlock_openssl EXPORT distlock-targets)
-install(DIRECTORY include/distlock DESTINATION include FILES_MATCHING PATTERN *.hpp PATTERN *.cpp)
+install(TARGETS distlock EXPORT distlock-targets INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
+install(TARGETS distlock_hiredis distlock_openssl EXPORT distlock-targets)
+install(DIRECTORY include/distlock DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} FILES_MATCHING PATTERN *.hpp PATTERN *.cpp)
 install(EXPORT distlock-targets NAMESPACE distlock:: DESTINATION ${package_dir})
 
 # Headers only, so neither the processor nor the pointer size matters. Before 1.0, a minor version may break
@@ -17,19 +19,21 @@ install(FILES cmake/distlock-config.cmake cmake/Findhiredis.cmake cmake/compiled
               ${PROJECT_BINARY_DIR}/distlock-config-version.cmake
         DESTINATION ${package_dir})
 
+cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_PREFIX BASE_DIRECTORY / OUTPUT_VARIABLE prefix) # it may be empty or relative
+cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_INCLUDEDIR BASE_DIRECTORY ${prefix} OUTPUT_VARIABLE headers)
+file(RELATIVE_PATH to_headers ${prefix} ${headers})
 configure_file(cmake/distlock.pc.in distlock.pc @ONLY)
 install(FILES ${PROJECT_BINARY_DIR}/distlock.pc DESTINATION share/pkgconfig)
 install(FILES LICENSE DESTINATION share/doc/libdistlock-dev RENAME copyright)
 
 # Installs distlock::mutex as a compiled library with a pkg-config file, but only on request:
 #   cmake --build build --target distlock_mutex && cmake --install build --component mutex
-include(GNUInstallDirs)
 set(when_asked COMPONENT mutex EXCLUDE_FROM_ALL)
 set_target_properties(distlock_mutex PROPERTIES VERSION ${PROJECT_VERSION} SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR})
-install(TARGETS distlock_mutex EXPORT distlock-mutex-targets DESTINATION ${CMAKE_INSTALL_LIBDIR} ${when_asked})
+install(TARGETS distlock_mutex EXPORT distlock-mutex-targets DESTINATION ${CMAKE_INSTALL_LIBDIR} ${when_asked}
+        INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(EXPORT distlock-mutex-targets NAMESPACE distlock:: DESTINATION ${package_dir} ${when_asked})
 
-cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_PREFIX BASE_DIRECTORY / OUTPUT_VARIABLE prefix) # it may be empty or relative
 cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_LIBDIR BASE_DIRECTORY ${prefix} OUTPUT_VARIABLE libraries)
 file(RELATIVE_PATH to_prefix ${libraries}/pkgconfig ${prefix})
 set(requires "Requires: hiredis")

@@ -168,6 +168,16 @@ if(WAY STREQUAL "wrong_version")
     endforeach()
     expect("found: 1, modules: ''" "${errors_OFF}")
     expect("libhiredis-dev.*found: 0, modules: ''" "${errors_ON}")
+
+    # A packager may put the headers elsewhere.
+    run(${cmake} -S ${ROOT} -B ${SCRATCH}/layout -D CMAKE_INSTALL_INCLUDEDIR=headers/ours
+        -D DISTLOCK_BUILD_TESTS=OFF -D DISTLOCK_BUILD_BENCH=OFF -D DISTLOCK_BUILD_EXAMPLES=OFF)
+    run(${CMAKE_COMMAND} --install ${SCRATCH}/layout --prefix ${SCRATCH}/elsewhere)
+    foreach(file IN ITEMS pkgconfig/distlock.pc cmake/distlock/distlock-targets.cmake)
+        file(READ ${SCRATCH}/elsewhere/share/${file} text)
+        expect("}/headers/ours" "${text}")
+    endforeach()
+    file(SIZE ${SCRATCH}/elsewhere/headers/ours/distlock/distlock.hpp fails_if_missing)
     return()
 endif()
 
