@@ -49,6 +49,17 @@ TEST_F(Connector, connects_to_an_address) {
     EXPECT_TRUE(it.take().is_open());
 }
 
+TEST_F(Connector, does_not_take_the_place_of_a_closed_standard_stream) {
+    const int saved = ::dup(STDERR_FILENO);
+    ::close(STDERR_FILENO);
+    const auto got = it.go_on({.host = "127.0.0.1", .port = port}, in(10s), why);
+    const int descriptor = got == progress::connected ? it.take().descriptor() : -1;
+    const int next = ::dup(saved);
+    ::close(saved);
+    EXPECT_GT(descriptor, STDERR_FILENO) << why;
+    EXPECT_EQ(next, STDERR_FILENO) << "no copy of the socket is left";
+}
+
 TEST_F(Connector, an_idle_connection_is_probed_before_a_firewall_forgets_it) {
     ASSERT_EQ(it.go_on({.host = "127.0.0.1", .port = port}, in(10s), why), progress::connected) << why;
     const auto option = [connected = it.take()](int level, int name) {

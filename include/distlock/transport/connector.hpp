@@ -14,6 +14,7 @@
 #include <poll.h>
 #include <sys/socket.h>
 #include <sys/un.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -124,10 +125,22 @@ private:
         set(IPPROTO_TCP, TCP_KEEPCNT, probes);
     }
 
+    /// A program may have closed stdout or stderr, and still write to it. The server must not get that as commands.
+    static int above_standard_streams(int fd) noexcept {
+        if (fd < 0 || fd > STDERR_FILENO) {
+            return fd;
+        }
+        const int moved = ::fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+        const int error = errno;
+        ::close(fd);
+        errno = error;
+        return moved;
+    }
+
     void begin_next(std::string& why) {
         const auto& address = addresses_[(first_ + next_) % addresses_.size()];
         const int family = address.get()->sa_family;
-        const int fd = on_this_system::stream_socket(family);
+        const int fd = above_standard_streams(on_this_system::stream_socket(family));
         const int error = fd < 0 || ::connect(fd, address.get(), address.size) != 0 ? errno : 0;
         auto made = socket::owned(fd);
         if (error == EAGAIN) { // a Unix socket's queue is full, so this attempt has not begun
