@@ -616,6 +616,14 @@ INSTANTIATE_TEST_SUITE_P(
         return name == "ERR" ? "ERR_" + text.substr(4, 3) : name;
     });
 
+TEST_F(Acquire, a_redirection_names_the_cure) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(any())).answers(reply::error("MOVED 3999 127.0.0.1:6381"));
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_TRUE(lock.last_error().ends_with("MOVED 3999 127.0.0.1:6381 (a cluster needs a cluster_connection)"))
+        << lock.last_error();
+}
+
 TEST_F(Acquire, a_key_of_another_type_is_an_error_and_not_an_endless_wait) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     const auto wrong_type = [this] {

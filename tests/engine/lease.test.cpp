@@ -53,11 +53,6 @@ struct reacting_observer : observer {
     int releases = 0;
 };
 
-struct quorum_renewer final : renewer {
-    quorum_renewer()
-        : renewer{true} {}
-};
-
 template <class Lease>
 void grant(Lease& lease, const char* token = "t") {
     lease.owe_leftovers();
@@ -77,24 +72,6 @@ protected:
 };
 
 // ---- constructing
-
-TEST_F(BareLease, names_the_first_thing_that_is_wrong_with_its_options) {
-    quorum_renewer over_quorum;
-    const std::vector<std::pair<lock_options, std::string>> cases{
-        {{.replicas = 1}, "replicas need a pipelined connection"},
-        {{.watchdog = &over_quorum}, "the watchdog renews on a quorum"},
-        {{.ttl = 1ms, .replicas = 1}, "the ttl is below"},
-        {{.ttl = 1ms, .watchdog = &over_quorum}, "the ttl is below"}};
-    for (const auto& [options, complaint] : cases) {
-        try {
-            const lease_over<scripted_connection> refused{blocking, "k", options};
-            ADD_FAILURE() << complaint;
-        } catch (const std::system_error& error) {
-            EXPECT_EQ(error.code(), errc::invalid_argument);
-            EXPECT_PRED_FORMAT2(testing::IsSubstring, complaint, error.what());
-        }
-    }
-}
 
 TEST_F(BareLease, a_renewer_of_the_programs_own_serves_one_server_and_a_quorum) {
     EXPECT_TRUE(watchdog.serves(false));

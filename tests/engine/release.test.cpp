@@ -32,6 +32,23 @@ TEST_F(Release, released) {
     EXPECT_EQ(lock.lost(), loss_reason::none);
 }
 
+TEST_F(Release, may_have_been_carried_out_if_a_proxy_says_that_the_server_has_not_answered) {
+    redis.expect(del(same_as(token))).answers(reply::error("upstream failure"));
+    redis.expect(del(same_as(token))).answers(gone());
+    EXPECT_EQ(lock.release(ec), release_outcome::released) << "the first try has deleted the key";
+    EXPECT_FALSE(ec);
+}
+
+TEST_F(Release, is_not_refused_if_a_proxy_says_so_twice) {
+    redis.expect(del(same_as(token))).answers(reply::error("upstream failure"));
+    redis.expect(del(same_as(token))).answers(reply::error("upstream failure"));
+    EXPECT_EQ(lock.release(ec), release_outcome::unknown);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_NE(lock.last_error().find("upstream failure"), std::string::npos);
+    redis.expect(del(same_as(token))).answers(gone());
+    EXPECT_EQ(lock.release(ec), release_outcome::released);
+}
+
 // Other lock libraries have got this wrong: the script is gone after a restart or a flush.
 TEST_F(Release, case_63_sends_the_scripts_text_if_the_server_does_not_know_it) {
     redis.expect(by_sha1(protocol::exclusive::release_script, same_as(token))).answers(no_script());

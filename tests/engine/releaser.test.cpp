@@ -72,6 +72,15 @@ TEST_F(Releaser, an_older_token_does_not_come_back_with_the_next) {
     EXPECT_EQ(it.send(deadline, ec, text), release_outcome::expired);
 }
 
+TEST_F(Releaser, a_posted_release_may_have_got_past_a_proxy_that_reports_an_error) {
+    take("t");
+    redis.expect(del("t")).answers(reply::error("upstream failure"));
+    ASSERT_TRUE(it.post(deadline));
+    it.collect(deadline);
+    redis.expect(del("t")).answers(gone());
+    EXPECT_EQ(it.send(deadline, ec, text), release_outcome::released);
+}
+
 TEST_F(Releaser, settled_posted_unconfirmed) {
     EXPECT_FALSE(it.posted() || it.unconfirmed());
     take("t");
