@@ -19,9 +19,8 @@ install(FILES cmake/distlock-config.cmake cmake/Findhiredis.cmake cmake/compiled
               ${PROJECT_BINARY_DIR}/distlock-config-version.cmake
         DESTINATION ${package_dir})
 
-cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_PREFIX BASE_DIRECTORY / OUTPUT_VARIABLE prefix) # it may be empty or relative
-cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_INCLUDEDIR BASE_DIRECTORY ${prefix} OUTPUT_VARIABLE headers)
-file(RELATIVE_PATH to_headers ${prefix} ${headers})
+set(headers "\${prefix}")
+cmake_path(APPEND headers ${CMAKE_INSTALL_INCLUDEDIR}) # an absolute one replaces the prefix
 configure_file(cmake/distlock.pc.in distlock.pc @ONLY)
 install(FILES ${PROJECT_BINARY_DIR}/distlock.pc DESTINATION share/pkgconfig)
 install(FILES LICENSE DESTINATION share/doc/libdistlock-dev RENAME copyright)
@@ -34,6 +33,7 @@ install(TARGETS distlock_mutex EXPORT distlock-mutex-targets DESTINATION ${CMAKE
         INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(EXPORT distlock-mutex-targets NAMESPACE distlock:: DESTINATION ${package_dir} ${when_asked})
 
+cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_PREFIX BASE_DIRECTORY / OUTPUT_VARIABLE prefix) # it may be empty or relative
 cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_LIBDIR BASE_DIRECTORY ${prefix} OUTPUT_VARIABLE libraries)
 file(RELATIVE_PATH to_prefix ${libraries}/pkgconfig ${prefix})
 set(requires "Requires: hiredis")
