@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: MIT
 #include "descendants.hpp"
 
+#include "signals.hpp"
+
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -79,19 +81,29 @@ void keep_descendants() {
     if (std::filesystem::read_symlink("/proc/self", ec) != std::to_string(getpid())) {
         throw std::runtime_error{"the command could not be ended if the lock were lost: mount /proc"};
     }
+    // A search has a directory and a file open at once.
+    if (const std::ifstream one{"/proc/self/stat"}, two{"/proc/self/stat"}; !one || !two) {
+        throw std::runtime_error{"the command could not be ended if the lock were lost: too many files are open"};
+    }
     prctl(PR_SET_CHILD_SUBREAPER, 1);
 }
 
 void signal_descendants(std::initializer_list<int> signals, bool spares_with_lock) {
     // All are found first: what one of them starts to clean up after the signal must not get it too.
     const auto listed = children_by_parent();
+    const bool is_passed_on = *signals.begin() == SIGTERM;
     std::vector<pid_t> family{getpid()};
     for (std::size_t i = 0; i < family.size(); ++i) {
-        const auto children = children_of(family[i], listed);
-        family.insert(family.end(), children.begin(), children.end());
+        if (i == 0 || !is_passed_on || !is_with_lock(family[i])) {
+            const auto children = children_of(family[i], listed);
+            family.insert(family.end(), children.begin(), children.end());
+        }
     }
     for (const pid_t each : std::span{family}.subspan(1)) {
-        if (!spares_with_lock || !is_with_lock(each)) {
+        if ((is_passed_on || spares_with_lock) && is_with_lock(each)) {
+            sigqueue(each, own_signal(), {.sival_int = end_your_command});
+            kill(each, SIGCONT);
+        } else {
             for (const int signal : signals) {
                 kill(each, signal);
             }

@@ -6,11 +6,13 @@
 namespace with_lock {
 
 /// From now on this process adopts its orphaned descendants, so that signal_descendants() still finds them. Throws
-/// std::runtime_error if there is no /proc in which to find them.
+/// std::runtime_error if there is no /proc in which to find them, or too few free file descriptors.
 void keep_descendants();
 
-/// Sends these signals to every process that descends from this one, whatever its group, session or terminal. With
-/// `spares_with_lock`, not to those that run this same program.
+/// Sends these signals to every process that descends from this one, whatever its group, session or terminal.
+///
+/// If the first one is TERM, or with `spares_with_lock`, an inner with_lock is told to end its command instead. TERM for its descendants is left to
+/// it: many programs take a second one for "do not clean up".
 void signal_descendants(std::initializer_list<int> signals, bool spares_with_lock = false);
 
 /// Reaps all children that have ended, without waiting. Returns true if any are left.

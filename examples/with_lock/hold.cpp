@@ -144,22 +144,27 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     if (!acquired) {
         return chosen.conflict_exit_code;
     }
-    const auto pause = std::min<std::chrono::milliseconds>(chosen.ttl / 20, 1s);
+    // If a renewal is late, the supervisor has to hear of it at once, or it ends the command in vain.
+    const auto pause = [&] {
+        return std::min<std::chrono::milliseconds>(chosen.ttl / 20, lock.remaining() > chosen.ttl / 2 ? 1s : 20ms);
+    };
     do {
         command.tell(
             {.valid_until = lock.valid_until(), .lost = lock.lost(), .fence = chosen.permits == 0 ? lock.fence() : 0});
-    } while (!command.ends_within(pause));
+    } while (!command.ends_within(pause()));
     if (command.has_given_up()) {
+        const auto without_trouble = lock.last_error();
         release(lock, signals); // now, because the supervisor may not end for as long as stderr blocks
-        return command.wait();
+        const int code = command.wait();
+        if (lock.last_error() != without_trouble) { // the renewals have probably failed for the same reason
+            std::cerr << "with_lock: release " + lock.last_error() + '\n';
+        }
+        return code;
     }
     const int code = command.wait();
     const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
     const auto outcome = release(lock, signals);
-    if (is_overdue) { // the supervisor may have been suspended too, so we do not know when the command has ended
-        complain(chosen,
-                 "it ran out while with_lock was suspended: if the command still ran, another one may have too");
-    } else {
+    if (!is_overdue) { // otherwise only the supervisor knows whether the command has ended in time
         report(outcome, lock, chosen);
     }
     if (command.was_killed()) { // only now, because writing to stderr blocks if nobody reads it

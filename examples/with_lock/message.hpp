@@ -14,6 +14,8 @@ struct message {
     int signal = 0;
     /// Ctrl-C or Ctrl-\: the terminal has sent it to our whole process group.
     bool from_terminal = false;
+    /// A with_lock around this one is ending all that it has started.
+    bool from_outer = false;
 
     distlock::lease_clock::time_point valid_until{};
     distlock::loss_reason lost = distlock::loss_reason::none;

@@ -16,7 +16,7 @@ class signal_relay {
 public:
     explicit signal_relay(const supervisor& to)
         : signals_{signals_for_the_command()} {
-        sigaddset(&signals_, wakes_up());
+        sigaddset(&signals_, own_signal());
         pthread_sigmask(SIG_BLOCK, &signals_, nullptr); // before there is a thread that could get them
         thread_ = std::thread{[this, &to] {
             while (!is_over_) {
@@ -24,10 +24,14 @@ public:
                 const int signal = sigwaitinfo(&signals_, &got);
                 was_interrupted = was_interrupted || signal == SIGINT;
                 if (signal > 0 && !is_over_) { // not when Ctrl-Z and fg have interrupted the call
-                    ++count_;
+                    const bool from_outer =
+                        signal == own_signal() && got.si_code == SI_QUEUE && got.si_value.sival_int == end_your_command;
+                    count_ += from_outer ? 0 : 1; // it comes again and again
                     stop_.request_stop();
                     const bool from_keyboard = signal == SIGINT || signal == SIGQUIT;
-                    to.tell({.signal = signal, .from_terminal = from_keyboard && got.si_code == SI_KERNEL});
+                    to.tell({.signal = from_outer ? SIGTERM : signal,
+                             .from_terminal = from_keyboard && got.si_code == SI_KERNEL,
+                             .from_outer = from_outer});
                 }
             }
         }};
@@ -36,7 +40,7 @@ public:
     signal_relay& operator=(const signal_relay&) = delete;
     ~signal_relay() {
         is_over_ = true;
-        pthread_kill(thread_.native_handle(), wakes_up());
+        pthread_kill(thread_.native_handle(), own_signal());
         thread_.join();
     }
 
@@ -49,8 +53,6 @@ public:
     static inline bool was_interrupted = false;
 
 private:
-    static int wakes_up() { return SIGRTMIN; }
-
     sigset_t signals_;
     std::stop_source stop_;
     std::atomic<int> count_{0};

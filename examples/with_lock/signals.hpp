@@ -26,4 +26,9 @@ inline sigset_t signals_for_the_command() {
     return all;
 }
 
+/// with_lock heeds this signal even if it was ignored at the start. It wakes its own thread with it.
+inline int own_signal() { return SIGRTMIN; }
+/// Sent with that signal, this value tells an inner with_lock to end its command, or not to start it.
+inline constexpr int end_your_command = 0x656e64;
+
 } // namespace with_lock

@@ -48,6 +48,7 @@ int supervision::run() {
     if (const auto* const reason = reason_to_end()) { // suspended at the wrong moment
         return give_up(std::string{reason} + ", so the command is not run");
     }
+    terminal_.remember();
     command_ = start(chosen_.command, {.key = chosen_.key, .fence = lease_.fence}, blocked_);
     while (!has_ended()) {
         if (const auto* const reason = reason_to_end()) {
@@ -56,10 +57,15 @@ int supervision::run() {
         }
         wait_for_news();
     }
+    const bool is_overdue = lease_clock::now() >= lease_.valid_until;
     const int code = WIFSIGNALED(status_) ? exit_code::signalled + WTERMSIG(status_) : WEXITSTATUS(status_);
     if (WIFSIGNALED(status_) || has_got(SIGTERM) ||
         (code > exit_code::signalled && has_got(code - exit_code::signalled))) {
         end_all(); // it was cut short, so its children may still be at work
+    }
+    if (is_overdue) {
+        complain(chosen_,
+                 "it ran out while with_lock was suspended: if the command still ran, another one may have too");
     }
     return code;
 }
@@ -81,7 +87,8 @@ void supervision::receive() {
         return;
     }
     signals_.insert(news.signal);
-    if (command_ == 0) {
+    is_told_to_end_ = is_told_to_end_ || news.from_outer;
+    if (command_ == 0 || is_told_to_end_) {
         return;
     }
     if (!news.from_terminal) {
@@ -127,6 +134,7 @@ bool supervision::has_ended() {
 
 const char* supervision::reason_to_end() const {
     return orphaned_                                            ? "with_lock was killed"
+           : is_told_to_end_                                    ? "the with_lock around this one is ending"
            : lease_.lost == loss_reason::taken                  ? "somebody else has the lock"
            : lease_.lost == loss_reason::expired                ? "the lock is gone from the server"
            : lease_clock::now() >= lease_.valid_until - margin_ ? "the lock could not be renewed in time"
@@ -165,6 +173,7 @@ void supervision::end_all() {
         }
         std::this_thread::sleep_for(10ms);
     }
+    terminal_.take_back();
 }
 
 } // namespace with_lock

@@ -3,6 +3,7 @@
 
 #include "message.hpp"
 #include "options.hpp"
+#include "terminal.hpp"
 
 #include <distlock/clock.hpp>
 
@@ -44,8 +45,10 @@ private:
     sigset_t blocked_;
     int child_ended_ = -1; // becomes readable when a child ends
     message lease_;
+    terminal terminal_;
     std::set<int> signals_; // that with_lock has received
     bool orphaned_ = false;
+    bool is_told_to_end_ = false; // see message::from_outer
     pid_t command_ = 0;
     int status_ = 0;
 };

@@ -208,7 +208,22 @@ signals)
     touch "$folder/go"
     eventually lock_is_free
     kill -CONT "$pid"
-    ends 'a command beside a suspended with_lock' 0 'it ran out while with_lock was suspended'
+    ends 'a command beside a suspended with_lock' 0
+    expect 'its message' "$(<"$folder/err")" ''
+
+    # If both processes are suspended, nobody knows when the command has ended.
+    rm "$folder/begun" "$folder/go"
+    start --ttl 3s job -- sh -c "echo \$PPID >'$folder/begun'; until [ -e '$folder/go' ]; do sleep 0.02; done"
+    eventually there begun
+    kill -STOP "$pid"
+    is_suspended() { [[ $(awk '{ print $3 }' "/proc/$1/stat") == T ]]; }
+    eventually is_suspended "$pid" # or it would wake the other one
+    kill -STOP "$(<"$folder/begun")"
+    eventually is_suspended "$(<"$folder/begun")"
+    touch "$folder/go"
+    eventually lock_is_free
+    kill -CONT "$pid"
+    ends 'a command that nobody has watched' 0 'it ran out while with_lock was suspended'
 
     # What the command was waiting for does not go on without it.
     start_with_child() { # <what the command does first>
@@ -287,6 +302,24 @@ nested)
     ends 'a script with an inner with_lock' 143
     gone "$(<"$folder/child")" || fail 'the step goes on'
     lock_is_free || fail 'the inner lock is still taken'
+
+    # One that still waits must not start its command any more, even if it ignores TERM. It leaves the line, and is not killed in it.
+    cli set job "somebody's" px 60000 >"$folder/set"
+    start --ttl 2s outer -- sh -c 'trap "" TERM; "$@"; :' - "$with_lock" job -- true
+    is_in_line() { [[ $(cli exists 'job:distlock.waiting{job}') == 1 ]]; }
+    eventually is_in_line
+    cli del outer >"$folder/del"
+    ends 'a script whose inner with_lock waits' 124
+    ! is_in_line || fail 'the inner one has waited until it was killed'
+    cli del job >"$folder/del"
+
+    # Many programs take a second TERM for "do not clean up". This one is behind a shell that neither dies of TERM nor passes it on.
+    start --ttl 8s outer -- sh -c '"$@"; :' - "$with_lock" --ttl 1h job -- sh -c 'trap : TERM; "$@"; :' - \
+        perl -e '$SIG{TERM} = sub { print "TERM\n" }; $| = 1; print "ready\n"; sleep 1 while 1' >"$folder/heard"
+    eventually there heard
+    kill -TERM "$pid"
+    ends 'a script whose inner command counts its signals' 143
+    expect 'how often it got TERM' "$(grep -c TERM "$folder/heard")" 1
     ;;
 killed)
     start_server
@@ -322,6 +355,10 @@ deleted | taken | outage)
         ;;
     taken) lose 'somebody else has the lock' 9 cli set job "somebody's" ;;
     outage)
+        lose 'the lock could not be renewed in time' 4 cli config set min-replicas-to-write 1
+        expect_part "the server's reason" "$(<"$folder/err")" NOREPLICAS
+        cli config set min-replicas-to-write 0 >/dev/null
+        eventually lock_is_free
         lose 'the lock could not be renewed in time' 3 kill -STOP "$server"
         kill -CONT "$server"
         eventually lock_is_free
@@ -367,6 +404,21 @@ full_stderr)
     kill -CONT "$server"
     eventually lock_is_free
     kill -KILL "$pid" "$(<"$folder/supervisor")"
+    ;;
+few_files)
+    # The command could not be found in /proc, and so could not be ended. One of these limits leaves just enough to get the lock.
+    start_server
+    for limit in {4..9}; do
+        rm -f "$folder/begun"
+        (ulimit -Sn "$limit" && exec "$with_lock" --ttl 3s job -- bash -c "ulimit -Sn 99; echo \$\$ >'$folder/begun'; exec sleep 99") 2>"$folder/err" &
+        pid=$!
+        has_begun_or_failed() { there begun || gone "$pid"; }
+        eventually has_begun_or_failed
+        cli del job >"$folder/del"
+        wait "$pid" || true
+        [[ $(<"$folder/err") != *'cannot be killed'* ]] || fail "the command was not found with $limit files"
+    done
+    there begun || fail 'nine files are not enough'
     ;;
 blip)
     # The server refuses the first few attempts to release the lock.
@@ -415,6 +467,18 @@ terminal)
     eventually there apart
     printf '\003' >&9
     ends 'a command in its own process group' 130
+    exec 9>&-
+    rm "$folder/keys"
+
+    # An interactive shell takes the terminal for itself. The script gets it back, with its echo, when that shell is killed.
+    open_terminal "sh -c \"'$with_lock' --ttl 2s job -- bash --norc -i; stty -a >'$folder/modes'; read line; exit \\\$line\""
+    echo "echo >'$folder/shell'" >&9
+    eventually there shell
+    cli del job >/dev/null
+    eventually there modes
+    expect_part 'the modes of the terminal' "$(<"$folder/modes")" ' echo '
+    echo 7 >&9
+    ends 'a script that reads after a lost lock' 7
     exec 9>&-
     rm "$folder/keys"
 
