@@ -145,6 +145,15 @@ TEST_F(RecursiveLock, release_has_an_outcome_at_the_last_level_only) {
     EXPECT_EQ(ec, std::errc::operation_not_permitted) << "the lock is not held";
 }
 
+TEST_F(RecursiveLock, does_not_release_what_another_one_has_locked) {
+    expect_one_hold();
+    it.lock();
+    recursive other{lock};
+    EXPECT_EQ(other.release(), std::nullopt);
+    EXPECT_EQ(other.release(ec), std::nullopt);
+    EXPECT_TRUE(it.owns_lock());
+}
+
 TEST_F(RecursiveLock, an_unknown_release_may_be_asked_for_again) {
     redis.expect(set(capture(token)));
     it.lock();

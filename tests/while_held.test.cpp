@@ -3,6 +3,8 @@
 
 #include "engine/vocabulary.hpp"
 
+#include "distlock/recursive_lock.hpp"
+
 #include <gtest/gtest.h>
 
 #include <stdexcept>
@@ -38,6 +40,15 @@ TEST_F(WhileHeld, what_the_work_throws_comes_out_when_the_lock_is_given_back) {
     EXPECT_THROW(while_held(lock, {}, [](const std::stop_token&) { throw std::domain_error{"work"}; }),
                  std::domain_error);
     EXPECT_FALSE(lock.owns_lock());
+}
+
+TEST_F(WhileHeld, does_not_begin_after_a_stop_even_if_the_lock_is_ours_already) {
+    expect_one_hold();
+    recursive_lock again{lock};
+    again.lock();
+    stop.request_stop();
+    EXPECT_FALSE(while_held(again, stop.get_token(), [](const std::stop_token&) { ADD_FAILURE(); }));
+    EXPECT_EQ(again.depth(), 1U);
 }
 
 TEST_F(WhileHeld, the_callers_stop_ends_the_work) {

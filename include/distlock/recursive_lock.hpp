@@ -80,7 +80,7 @@ public:
         }
     }
 
-    /// The first level is locked as in Lock. Further levels are only counted, without I/O, and fail with
+    /// The first level is locked as in Lock. Further levels are only counted, without I/O, even after a stop, and fail with
     /// errc::not_held if the lease is over.
     /// @{
     using base::lock;
@@ -98,13 +98,11 @@ public:
 
     /// Unlocks one level. The last one releases the lock, waits for the answer and returns it, as Lock::release()
     /// does. After `unknown` you may call it again. Further levels return nothing.
-    std::optional<release_outcome> release() {
-        return leaves_last() || depth_ == 0 ? std::optional{lock_.release()} : std::nullopt;
-    }
+    std::optional<release_outcome> release() { return may_release() ? std::optional{lock_.release()} : std::nullopt; }
     /// The same with an error code.
     std::optional<release_outcome> release(std::error_code& ec) {
         ec.clear();
-        return leaves_last() || depth_ == 0 ? std::optional{lock_.release(ec)} : std::nullopt;
+        return may_release() ? std::optional{lock_.release(ec)} : std::nullopt;
     }
 
     /// Returns how many levels are locked.
@@ -154,6 +152,8 @@ private:
 
     /// Unlocks one level and returns true if it was the last.
     bool leaves_last() noexcept { return depth_ > 0 && --depth_ == 0; }
+    /// The same, or there is no level and the last release may be repeated. Another recursive_lock may hold the wrapped lock by now.
+    bool may_release() noexcept { return depth_ > 0 ? leaves_last() : !lock_.owns_lock(); }
 
     std::optional<Lock> own_;
     Lock& lock_;

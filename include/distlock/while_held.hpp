@@ -23,6 +23,9 @@ namespace distlock {
 /// the lock was acquired, or if the lease was lost; lock.lost() says why. Throws what lock.lock() and `work` throw.
 template <class Lock, std::invocable<std::stop_token> Work>
 bool while_held(Lock& lock, const std::stop_token& stop, Work&& work) {
+    if (stop.stop_requested()) { // an inner level of a recursive_lock would not look at it
+        return false;
+    }
     try {
         lock.lock(stop);
     } catch (const std::system_error&) {
