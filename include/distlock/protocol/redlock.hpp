@@ -38,6 +38,7 @@ public:
     // Returns the same as SET or, if fenced, the highest number that this master knows, not below its time in us. If another owner has the key,
     // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters. But a waiter who is
     // not next gets nil, so that it can ask less often, unless it or the next one has an obstacle ('!' in KEYS[3]).
+    // Each attempt has a new token. So a master that has ours already has been asked under another name.
     // No client can be woken here, so waiters poll. But the lock is kept for the waiter with the highest rank, as long as it asks often enough.
     // Among equals the first name in the alphabet counts. All masters have to agree on who is next: otherwise each could vote for the client
     // nearest to it, again and again. So the rank comes from the client, and not from the time at which its question arrives.
@@ -63,12 +64,15 @@ if is_kept or not redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
   elseif first == ARGV[3] then
     redis.call('del', KEYS[3])
   end
+  if redis.pcall('get', KEYS[1]) == ARGV[1] then
+    return redis.error_reply('ERR the quorum lists this master more than once')
+  end
   return holder()
 end
 if first then redis.call('del', KEYS[3]) end
 if ARGV[6] ~= '1' then return redis.status_reply('OK') end
 return math.max(time[1] * 1000000 + time[2], last))",
-                                                   "9324152217b4e74d1a0cd30ea82a55e1d06a8bd0"};
+                                                   "fe342aef68a0f59173f3eba101423bfcd54c1e6d"};
 
     /// A waiting client, as the masters see it.
     struct waiter {
