@@ -746,7 +746,8 @@ TEST_F(Acquire, unanswered_since_also_counts_the_release_of_an_earlier_attempt) 
 
 TEST_F(Acquire, an_attempt_is_undone_after_the_error_of_a_proxy) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
-    for (const auto* const text : {"upstream failure", "ERR Connection timed out", "ERR Broken pipe"}) {
+    for (const auto* const text :
+         {"upstream failure", "ERR Connection timed out", "ERR Broken pipe", "ERR unknown", "ERR Host is down"}) {
         redis.expect(set(capture(token))).answers(reply::error(text));
         redis.expect(del(same_as(token))).answers(yes());
         EXPECT_FALSE(lock.try_lock(ec));

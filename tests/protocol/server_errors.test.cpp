@@ -23,6 +23,7 @@ constexpr server_words as_said[]{
     {"TRYAGAIN Multiple keys request during rehashing of slot", remedy::retry},
     {"NOREPLICAS Not enough good replicas to write.", remedy::retry},
     {"ERR max number of clients reached", remedy::retry},
+    {"no upstream host", remedy::retry}, // Envoy's
     {"READONLY You can't write against a read only replica.", remedy::reconnect},
     {"UNBLOCKED force unblock from blocking operation, instance state changed", remedy::reconnect},
     {"MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk.",
@@ -57,6 +58,17 @@ TEST(ServerErrors, are_recognised_where_a_script_has_met_them) {
     EXPECT_TRUE(has_code(before + "NOREPLICAS Not enough good replicas to write.", "NOREPLICAS"));
     EXPECT_TRUE(has_code("ERR Error running script (call to f_88): @user_script:24: WRONGTYPE Operation", "WRONGTYPE"));
     EXPECT_EQ(remedy_for("ERR Error running script (call to f_88): @user_script:2: 7"), remedy::report);
+}
+
+TEST(ServerErrors, a_script_may_say_in_other_words_that_the_cluster_is_down) {
+    for (const auto* const text :
+         {"ERR Script attempted to execute a write command while the cluster is down and readonly script: 88, on",
+          "ERR Can not execute a write command 'set' while the cluster is down and readonly",
+          "ERR Error running script (call to f_88): @user_script:2: @user_script: 2: Lua script attempted to execute "
+          "a write command while the cluster is down and readonly"}) {
+        EXPECT_TRUE(has_code(text, "CLUSTERDOWN")) << text;
+    }
+    EXPECT_FALSE(has_code("OOM while the cluster is down", "CLUSTERDOWN"));
 }
 
 TEST(ServerErrors, every_row_of_the_table_is_spoken_here) {

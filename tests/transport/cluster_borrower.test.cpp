@@ -35,6 +35,9 @@ protected:
     ClusterBorrower() {
         for (auto& each : servers) {
             each.answer = [this](const test::resp::argv& words) -> std::string {
+                if (words[0] == "AUTH") {
+                    return "+OK\r\n";
+                }
                 return words[0] == "CLUSTER"
                            ? "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$1\r\nn\r\n:" + std::to_string(master) + "\r\n"
                            : ":1\r\n";
@@ -47,7 +50,7 @@ protected:
             seeds.push_back({"n", port});
         }
         return std::make_unique<cluster_nodes<test::one_thread_clock>>(seeds, [this](const node_address& where) {
-            return session{{}, {}, std::make_shared<test::fake_source>(servers.at(where.port))};
+            return session{{.password = password}, {}, std::make_shared<test::fake_source>(servers.at(where.port))};
         });
     }
     bool is_served() { return lock.execute(del, no_deadline, ec).is_integer(1); }
@@ -62,6 +65,7 @@ protected:
 
     int master = 0;
     std::size_t seed_count = 6;
+    std::string password;
     std::array<test::fake_server, 6> servers;
     transport lock{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
     std::error_code ec;
@@ -105,6 +109,20 @@ TEST_F(ClusterBorrower, leaves_a_former_master_that_refuses_the_login) {
         test::waiting_clock::time += 1min;
         EXPECT_TRUE(is_served()) << refusal;
     }
+}
+
+TEST_F(ClusterBorrower, leaves_a_former_master_whatever_its_reason_is_to_refuse_the_login) {
+    password = "secret";
+    transport logs_in{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+    ASSERT_TRUE(logs_in.execute(del, no_deadline, ec).is_integer(1));
+    auto& former = servers.at(static_cast<std::size_t>(master++));
+    former.is_closing = true;
+    former.while_connecting = [&] { former.is_closing = false; };
+    former.answer = [](const test::resp::argv&) -> std::string {
+        return "-ERR AUTH <password> called without any password configured\r\n";
+    };
+    test::waiting_clock::time += 1min;
+    EXPECT_TRUE(logs_in.execute(del, no_deadline, ec).is_integer(1));
 }
 
 TEST_F(ClusterBorrower, a_password_that_is_wrong_everywhere_is_reported_even_if_a_node_hangs) {

@@ -195,12 +195,13 @@ private:
     static reply several_slots() { return reply::error("CROSSSLOT the keys are in several slots of the cluster"); }
 
     static reply endless_redirections() {
-        return reply::error("TRYAGAIN the cluster's nodes keep redirecting to each other");
+        return reply::error(
+            "TRYAGAIN the cluster's nodes keep redirecting to each other, or this user may not run ASKING");
     }
-    /// True if the node that gave this reply cannot tell us that its slots have moved. CLUSTERDOWN: it is cut off, or was removed from its cluster.
-    static bool may_be_replaced(const reply& answer) noexcept {
-        return answer.is_error() &&
-               (protocol::has_code(answer.text(), "CLUSTERDOWN") || protocol::turns_us_away(answer.text()));
+    /// True if the node that gave this reply cannot tell us that its slots have moved: it has refused our login or, with CLUSTERDOWN, is cut off or
+    /// was removed from its cluster.
+    bool may_be_replaced(const reply& answer, const node& by) {
+        return answer.is_error() && (protocol::has_code(answer.text(), "CLUSTERDOWN") || !at(by).is_open());
     }
     static bool is_refused(const reply& release) noexcept {
         return release.is_error() && protocol::may_release_later(release.text(), {});
@@ -269,7 +270,7 @@ private:
         if (!answer.is_error()) {
             return std::nullopt;
         }
-        if (may_be_replaced(answer)) {
+        if (may_be_replaced(answer, by)) {
             here().ask_last(by);
             here().suspect();
         } else if (protocol::has_code(answer.text(), "MOVED")) {
@@ -338,7 +339,7 @@ private:
             // The slot may have a new master.
             const bool may_be_gone =
                 ec ? ec == errc::unreachable && now - begun < here().longest_search() && !stop.stop_requested()
-                   : may_be_replaced(answer);
+                   : may_be_replaced(answer, *to);
             const auto* const other =
                 i == 0 && may_be_gone ? here().master_of(*slot, deadline, stop, reason_, refusal_) : nullptr;
             if (other == nullptr || other == to) {
