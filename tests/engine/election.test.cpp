@@ -39,7 +39,7 @@ public:
 
     reply ask(protocol::command& command, lease_clock::time_point deadline, std::error_code& ec) {
         if (command.is(protocol::holder::ask_script)) {
-            return {};
+            return holder;
         }
         note(command, "");
         time_given = deadline - manual_clock::now();
@@ -67,6 +67,7 @@ public:
     std::string_view last_error() const noexcept { return "the table"; }
 
     std::deque<round> plan;   ///< releases beyond it succeed
+    reply holder;             ///< the answer to the question who holds the lock
     bool one_is_late = false; ///< a master that does not answer within the round
     std::vector<std::string> log;
     std::vector<std::string> names;     ///< of the waiter in each acquire
@@ -199,6 +200,13 @@ TEST_F(Election, repeats_a_split_vote_three_times_and_then_gives_up_its_place) {
     EXPECT_FALSE(lock.try_lock());
     EXPECT_EQ(masters.ranks, (std::vector{-1, 0, 0, 0, -1}));
     EXPECT_NE(masters.log.back(), farewell) << "it has no place any more";
+}
+
+TEST_F(Election, finds_a_key_of_another_type_however_often_the_vote_is_repeated) {
+    masters.holder = reply::error("WRONGTYPE Operation against a key holding the wrong kind of value");
+    masters.plan = {split, done, split, done, outvoted, done};
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::refused);
 }
 
 TEST_F(Election, does_not_repeat_a_split_vote_that_most_masters_have_refused) {

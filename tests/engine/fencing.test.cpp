@@ -177,5 +177,21 @@ TEST_F(Fencing, the_counter_of_a_tagged_key_keeps_its_tag) {
     redis.expect({"EVALSHA", any(), "1", "a{b}c", any()}).answers(yes());
 }
 
+TEST_F(Fencing, the_last_attempt_has_time_to_send_a_script_that_the_server_does_not_know) {
+    blocking_lock patient{redis, "k", {.ttl = 10s, .fenced = true}, {1h}};
+    redis.expect(fenced_set(any())).answers(reply::nil()).after(60ms);
+    redis.expect(ask()).answers(held_for(60'000));
+    redis.expect(fenced_set(any())).answers(no_script()).after(61ms);
+    auto by_its_text = fenced_set(any());
+    by_its_text[0] = "EVAL";
+    by_its_text[1] = any();
+    redis.expect(by_its_text).answers(reply::nil()).after(61ms);
+    redis.expect(ask()).answers(held_for(60'000));
+    EXPECT_FALSE(patient.try_lock_for(1s, ec));
+    EXPECT_FALSE(ec) << patient.last_error();
+    const auto& calls = redis.calls();
+    EXPECT_EQ(calls.at(3).deadline, calls.at(2).deadline + 60ms) << "one more round trip";
+}
+
 } // namespace
 } // namespace distlock::test

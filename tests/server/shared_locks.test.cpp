@@ -387,6 +387,15 @@ TEST_F(MultiLock, a_ring_of_them_never_deadlocks) {
     }
 }
 
+TEST_F(MultiLock, that_cannot_adopt_because_one_key_is_gone_releases_the_others) {
+    multi_lock both{redis, {"a", "b"}};
+    both.lock();
+    auto token = both.detach();
+    ask({"DEL", "b"});
+    EXPECT_FALSE(both.adopt(std::move(token)));
+    EXPECT_TRUE(ask({"EXISTS", "a"}).is_integer(0));
+}
+
 TEST_F(MultiLock, its_fencing_number_is_above_those_of_each_key) {
     const lock_options fenced{.ttl = 10s, .fenced = true};
     redis_lock b{redis, "b", fenced};
