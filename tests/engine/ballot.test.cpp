@@ -51,6 +51,19 @@ protected:
     std::error_code ec = errc::refused; // each round has to clear it
 };
 
+TEST_F(Ballot, lets_a_master_rest_only_if_the_others_are_a_quorum) {
+    c.is_resting = true;
+    two_answer(ok);
+    time_for(acquire);
+    EXPECT_EQ(answer, ok);
+    EXPECT_EQ(c.commands.size(), 0U);
+    b.is_resting = true;
+    two_answer(ok);
+    time_for(acquire);
+    EXPECT_EQ(answer, ok);
+    EXPECT_EQ(c.commands.size(), 1U);
+}
+
 TEST_F(Ballot, asks_all_masters_and_ends_when_most_agree) {
     a.answers(ok, 10ms);
     b.answers(ok, 30ms);

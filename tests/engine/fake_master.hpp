@@ -37,6 +37,7 @@ public:
     }
     void connects_in(duration time) { connected_at_ = manual_clock::now() + time; }
 
+    bool rests() const { return is_resting; }
     readiness ready(time_point /*until*/) const {
         return is_down ? readiness::no : manual_clock::now() < connected_at_ ? readiness::later : readiness::now;
     }
@@ -80,6 +81,7 @@ public:
     void drop() { ++drops; }
 
     bool is_down = false;
+    bool is_resting = false;
     std::error_code send_error;
     std::string trouble = "broken";
 

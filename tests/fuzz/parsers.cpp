@@ -54,6 +54,7 @@ void ask_all(const reply& answer) {
         expect(range.first <= range.last && range.last < detail::slots_of_a_cluster, "a range is one of slots");
         expect(!range.master.host.empty(), "a master has a host");
     }
+    detail::epoch_in(answer);
     if (const auto master = detail::master_in(answer)) {
         expect(answer.elements()[1].text().ends_with(std::to_string(master->port)),
                "the port is the one that the sentinel named");

@@ -182,6 +182,58 @@ TEST(Sentinel, who_is_named_has_to_be_a_master_by_its_own_word) {
     EXPECT_NE(lock.last_error().find("is not a master"), std::string::npos) << lock.last_error();
 }
 
+TEST(Sentinel, an_error_names_the_server_that_was_tried_and_not_the_last_master) {
+    const redis_server master;
+    const redis_server other{{.args = {"--requirepass", "another"}}};
+    std::atomic<int> named{master.port()};
+    const stub_server stale{[&](const resp::argv& words) {
+        return words.front() == "SENTINEL"
+                   ? reply::array({reply::string("127.0.0.1"), reply::string(std::to_string(named))})
+                   : reply::error("ERR unknown command");
+    }};
+    sentinel_connection redis{{stale.url_tcp()}, "mymaster"};
+    redis_lock lock{redis, "k"};
+    lock.lock();
+    lock.release();
+    named = other.port();
+    std::error_code ec;
+    ASSERT_TRUE(eventually([&] {
+        if (lock.try_lock(ec)) {
+            lock.release();
+        }
+        return ec && lock.last_error().ends_with("Authentication required.");
+    }));
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, ':' + std::to_string(named) + ": NOAUTH", lock.last_error());
+}
+
+TEST(Sentinel, one_that_has_missed_a_failover_does_not_lead_a_connection_back_to_the_old_master) {
+    const redis_server old;
+    const redis_server master;
+    sentinel right{master.port(), 1, {"sentinel config-epoch mymaster 1"}};
+    const stub_server third = naming(master.port());
+    std::atomic<int> checks{0};
+    const stub_server stale{[&](const resp::argv& words) {
+        if (words.front() != "SENTINEL") {
+            return reply::error("ERR unknown command");
+        }
+        if (words.at(1) == "MASTER") {
+            return reply::array(
+                {reply::string("name"), reply::string("mymaster"), reply::string("config-epoch"), reply::string("0")});
+        }
+        ++checks;
+        return reply::array({reply::string("127.0.0.1"), reply::string(std::to_string(old.port()))});
+    }};
+    const hiredis_options patient{.connect_timeout = 8s, .command_timeout = 8s};
+    sentinel_connection redis{
+        {right.url(), stale.url_tcp(), third.url_tcp()}, "mymaster", {.master = patient, .sentinels = patient}};
+    redis_lock lock{redis, "k"};
+    lock.lock();
+    right.kill9();
+    EXPECT_TRUE(eventually([&] { return !lock.extend() || !third.commands().empty(); }));
+    EXPECT_GT(checks, 0);
+    EXPECT_TRUE(lock.extend());
+}
+
 TEST(Sentinel, a_stale_one_that_names_a_master_that_hangs_leaves_time_for_the_others) {
     redis_server old;
     const redis_server master;

@@ -490,6 +490,30 @@ TEST_F(Conversation, a_release_is_not_sent_over_a_login_that_has_long_been_overd
     EXPECT_EQ(there.streams, 2);
 }
 
+TEST_F(Conversation, rests_for_longer_and_longer_while_its_login_is_refused) {
+    there.client_answers["INFO"] = "-NOAUTH required\r\n";
+    const auto ask_for = [&](lease_clock::duration time) {
+        const int before = there.streams;
+        for (const auto end = in(time); waiting_clock::now() < end; waiting_clock::time += 1ms) {
+            while (!with->rests() && with->ready({}) == readiness::later) {
+            }
+            EXPECT_EQ(with->last_error(), "NOAUTH required");
+        }
+        return there.streams - before;
+    };
+    EXPECT_EQ(ask_for(2ms), 2) << "the program may have got a new password";
+    ask_for(3s);
+    EXPECT_EQ(ask_for(5s), 5);
+    there.client_answers.clear();
+    waiting_clock::time += 1s;
+    while (with->ready({}) == readiness::later) {
+    }
+    with->drop(talk::any_stream);
+    there.connecting = stream::progress::failed;
+    EXPECT_EQ(with->ready({}), readiness::no);
+    EXPECT_FALSE(with->rests()) << "the refusals are forgotten";
+}
+
 TEST_F(Conversation, an_attempt_that_has_failed_long_ago_does_not_make_it_unready) {
     there.is_silent = true;
     ASSERT_EQ(with->ready(in(0s)), readiness::later);

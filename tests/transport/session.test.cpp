@@ -85,6 +85,19 @@ TEST_F(Session, a_refusal_is_told_without_the_password) {
     EXPECT_TRUE(hear(to, reply::error("ERR max number of clients reached"))) << "comes before any command";
 }
 
+TEST_F(Session, a_text_that_cannot_repeat_the_password_stays_as_it_is) {
+    endpoint server;
+    server.password = "client";
+    session to{server, {}, nullptr};
+    login(to);
+    const auto full = reply::error("ERR max number of clients reached");
+    EXPECT_EQ(hear(to, full), full);
+    login(to);
+    hear(to, reply::status("OK"));
+    const auto denied = reply::error("DENIED no client from outside");
+    EXPECT_EQ(hear(to, denied), denied);
+}
+
 TEST_F(Session, is_refused_if_the_database_cannot_be_selected) {
     endpoint server;
     server.database = 99;

@@ -83,8 +83,10 @@ public:
         begun_ = Clock::now();
         stage_ = stage::voting;
         set_patience(of_quorum_->at(begun_));
+        const auto others = std::ranges::count_if(masters_, [](auto& each) { return !each.wants_rest(); });
+        const bool may_rest = others < std::ssize(masters_) && std::cmp_greater_equal(others, votes_.needed());
         for (auto& each : masters_) {
-            each.begin(command);
+            each.begin(command, may_rest);
         }
     }
     /// Sends and reads as much as possible without waiting. Returns true once the round is over.

@@ -51,8 +51,18 @@ public:
     /// Changes how long it may take to answer.
     void allow(duration patience) noexcept { patience_ = patience; }
 
-    /// A round begins.
-    void begin(const protocol::command& command) {
+    /// True if it has just refused our login, and should be left alone.
+    bool wants_rest() {
+        if constexpr (requires { conn_.rests(); }) {
+            return conn_.rests();
+        } else {
+            return false;
+        }
+    }
+
+    /// A round begins. With `may_rest`, we do not connect to it if it wants_rest().
+    void begin(const protocol::command& command, bool may_rest = false) {
+        rests_ = may_rest && wants_rest();
         if (entrusts && protocol::redlock::grants(command)) {
             // The connection has the releases of our earlier tokens. A master that stays away must not be owed those of all later ones too.
             vote_.may_hold = false;
@@ -153,7 +163,7 @@ private:
         } else if (!was_told_) {
             read_late_replies();
         }
-        const auto before = std::exchange(readiness_, conn_.ready(now));
+        const auto before = std::exchange(readiness_, rests_ ? readiness::no : conn_.ready(now));
         if (readiness_ != readiness::now) {
             cannot_send(readiness_ == readiness::later ? vote::state::to_be_asked : vote::state::not_sent);
             return;
@@ -300,6 +310,7 @@ private:
     time_point owes_since_{}; // since when it owes us the next reply
     std::uint64_t ticket_ = 0;
     bool was_told_ = false;                         // this round's release was sent to it
+    bool rests_ = false;                            // in this round
     bool is_forbidden_ = false;                     // its latest reply says that it will not take this key from us
     int rejoins_ = 0;                               // how often it was asked to restore the key in this round
     const protocol::script* code_ = nullptr;        // the script that it is asked to run

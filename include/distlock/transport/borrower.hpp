@@ -227,6 +227,14 @@ public:
         }
         return is;
     }
+    /// See conversation.
+    bool rests() {
+        const bool does = common().rests();
+        if (does) {
+            reason_ = common().last_error();
+        }
+        return does;
+    }
     /// True if the last attempt to connect has failed, whichever lock made it.
     bool has_failed() { return common().has_failed(); }
     /// When the latest reply has arrived, for whichever lock.
@@ -342,6 +350,7 @@ private:
             ec = asked->ec;
             reason_ = asked->reason ? *asked->reason : std::string{};
             if (asked->stream == 0) {
+                address_ = common().address(); // the sentinels may have named another server
                 make_room();
             }
         } else {

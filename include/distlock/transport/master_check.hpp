@@ -10,6 +10,7 @@
 #include <chrono>
 #include <cstdint>
 #include <mutex>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -33,6 +34,7 @@ public:
     void note_login(time_point searched_at) {
         ++logins_;
         master_ = session_.server();
+        epoch_ = session_.epoch();
         if (is_same(master_, left_for_)) { // so that was no false alarm
             left_for_ = {};
         }
@@ -117,10 +119,12 @@ private:
         }
         no_waiting_until_ = {};
         if (is_same(*found.master, master_)) {
+            epoch_ = found.epoch; // even if it is lower: sentinels that are set up anew begin at 0
             return false;
         }
-        // We have left the master for this server before, and came back. So its sentinel may be out of date.
-        if (is_same(*found.master, left_for_) && !asks_others_now) {
+        // The sentinel may be out of date if it has seen fewer failovers, or if we have left the master for this server before, and came back.
+        const bool is_doubtful = (found.epoch && found.epoch < epoch_) || is_same(*found.master, left_for_);
+        if (is_doubtful && !asks_others_now) {
             asks_others_ = true;
             check_at_ = now;
             return false;
@@ -133,8 +137,9 @@ private:
     }
 
     const session& session_;
-    endpoint master_;          // a copy, because the thread that connects changes the session without the mutex
-    endpoint left_for_;        // the other master that a check has found last
+    endpoint master_; // a copy, because the thread that connects changes the session without the mutex
+    std::optional<std::uint64_t> epoch_; // of the latest answer that has named it
+    endpoint left_for_;                  // the other master that a check has found last
     bool asks_others_ = false; // the next check begins with another sentinel than the one that has answered last
     std::uint64_t logins_ = 0;
     time_point check_at_{};   // when to ask again, or to look for the answer
