@@ -94,10 +94,11 @@ void signal_descendants(std::initializer_list<int> signals, bool spares_with_loc
     const bool is_passed_on = *signals.begin() == SIGTERM;
     std::vector<pid_t> family{getpid()};
     for (std::size_t i = 0; i < family.size(); ++i) {
-        if (i == 0 || !is_passed_on || !is_with_lock(family[i])) {
-            const auto children = children_of(family[i], listed);
-            family.insert(family.end(), children.begin(), children.end());
+        auto children = children_of(family[i], listed);
+        if (i > 0 && is_passed_on && is_with_lock(family[i])) {
+            std::erase_if(children, is_with_lock); // its supervisor; other children were started before an exec
         }
+        family.insert(family.end(), children.begin(), children.end());
     }
     for (const pid_t each : std::span{family}.subspan(1)) {
         if ((is_passed_on || spares_with_lock) && is_with_lock(each)) {

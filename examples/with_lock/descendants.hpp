@@ -11,7 +11,7 @@ void keep_descendants();
 
 /// Sends these signals to every process that descends from this one, whatever its group, session or terminal.
 ///
-/// If the first one is TERM, or with `spares_with_lock`, an inner with_lock is told to end its command instead. TERM for its descendants is left to
+/// If the first one is TERM, or with `spares_with_lock`, an inner with_lock is told to end its command instead. TERM for that command is left to
 /// it: many programs take a second one for "do not clean up".
 void signal_descendants(std::initializer_list<int> signals, bool spares_with_lock = false);
 

@@ -320,6 +320,18 @@ nested)
     kill -TERM "$pid"
     ends 'a script whose inner command counts its signals' 143
     expect 'how often it got TERM' "$(grep -c TERM "$folder/heard")" 1
+
+    # The inner one does not know of what a script has started before it became with_lock.
+    rm "$folder/heard"
+    start --ttl 4s outer -- sh -c 'perl -e "$1" & shift; exec "$@"' - \
+        '$SIG{TERM} = sub { print "TERM\n"; exit }; $| = 1; print "ready\n"; sleep 1 while 1' \
+        "$with_lock" job -- sleep 99 >"$folder/heard"
+    eventually there heard
+    is_inner_locked() { ! lock_is_free; }
+    eventually is_inner_locked
+    cli del outer >"$folder/del"
+    ends 'a script that has become an inner with_lock' 124
+    expect_part 'what its worker has heard' "$(<"$folder/heard")" TERM
     ;;
 killed)
     start_server
