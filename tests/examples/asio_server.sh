@@ -26,9 +26,8 @@ expect 'the numbers' "$(tail -qn 1 answer-* | sort -n | paste -sd' ')" "$(seq -s
 unlocked() { [[ $(cli exists customer:42) == 0 ]]; }
 eventually unlocked
 
-# It outlives more clients than it has descriptors for. UBSan does not: it opens a pipe to check a vptr, and takes a failure for a
-# bad object (IsAccessibleMemoryRange in LLVM's sanitizer_posix_libcdep.cpp).
-if grep -q __ubsan_handle "$1"; then
+# It outlives more clients than it has descriptors for.
+if has_ubsan "$1"; then
     exit 0
 fi
 small=$((port + 3))

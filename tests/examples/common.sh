@@ -36,6 +36,10 @@ eventually() {
     done
 }
 
+# has_ubsan <program>: then it needs free descriptors. UBSan opens a pipe to check a vptr, and takes a failure for a bad object
+# (IsAccessibleMemoryRange in LLVM's sanitizer_posix_libcdep.cpp).
+has_ubsan() { grep -q __ubsan_handle "$1"; }
+
 # run <command>...: its exit code in $code, its output in $out and $err.
 run() {
     code=0

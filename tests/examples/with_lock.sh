@@ -419,6 +419,7 @@ full_stderr)
     ;;
 few_files)
     # The command could not be found in /proc, and so could not be ended. One of these limits leaves just enough to get the lock.
+    ! has_ubsan "$with_lock" || exit 77
     start_server
     for limit in {4..9}; do
         rm -f "$folder/begun"
