@@ -125,6 +125,21 @@ TEST_F(ClusterBorrower, leaves_a_former_master_whatever_its_reason_is_to_refuse_
     EXPECT_TRUE(logs_in.execute(del, no_deadline, ec).is_integer(1));
 }
 
+// That node has seen the command. Whether to try again, and with which token, is up to the lock.
+TEST_F(ClusterBorrower, does_not_repeat_a_failed_command_because_the_connection_has_ended_since) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [this, usual = servers[0].answer](const test::resp::argv& words) -> std::string {
+        if (words[0] != "DEL") {
+            return usual(words);
+        }
+        master = 1;
+        return "-LOADING\r\n";
+    };
+    test::waiting_clock::time += 1min;
+    EXPECT_EQ(lock.execute(del, no_deadline, ec).text(), "LOADING");
+    EXPECT_FALSE(servers[1].has_heard({"DEL", "k"}));
+}
+
 TEST_F(ClusterBorrower, a_password_that_is_wrong_everywhere_is_reported_even_if_a_node_hangs) {
     ASSERT_TRUE(is_served());
     servers[0].is_closing = true;

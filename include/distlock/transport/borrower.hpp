@@ -235,6 +235,8 @@ public:
         }
         return does;
     }
+    /// False if the command that has ended last never left this process. An error reply to it is then a refusal of our login.
+    bool was_sent() const noexcept { return was_sent_; }
     /// True if the last attempt to connect has failed, whichever lock made it.
     bool has_failed() { return common().has_failed(); }
     /// When the latest reply has arrived, for whichever lock.
@@ -345,11 +347,12 @@ private:
 
     reply take_answer(const handle& asked, std::error_code& ec) {
         reply answer;
+        was_sent_ = !asked->is_settled() || asked->stream != 0;
         if (asked->is_settled()) {
             answer = std::move(asked->answer);
             ec = asked->ec;
             reason_ = asked->reason ? *asked->reason : std::string{};
-            if (asked->stream == 0) {
+            if (!was_sent_) {
                 address_ = common().address(); // the sentinels may have named another server
                 make_room();
             }
@@ -465,6 +468,7 @@ private:
     const access of_;
     process_mark process_{}; // the process that has used this object last
     bool is_asking_ = false;
+    bool was_sent_ = true;
     bool has_open_attempt_ = false; // the last command was an attempt to lock, and had no reply
     const std::stop_token* stop_ = nullptr;
     lease_clock::duration expected_answer_{};

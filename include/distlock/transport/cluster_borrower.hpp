@@ -201,7 +201,7 @@ private:
     /// True if the node that gave this reply cannot tell us that its slots have moved: it has refused our login or, with CLUSTERDOWN, is cut off or
     /// was removed from its cluster.
     bool may_be_replaced(const reply& answer, const node& by) {
-        return answer.is_error() && (protocol::has_code(answer.text(), "CLUSTERDOWN") || !at(by).is_open());
+        return answer.is_error() && (protocol::has_code(answer.text(), "CLUSTERDOWN") || !at(by).was_sent());
     }
     static bool is_refused(const reply& release) noexcept {
         return release.is_error() && protocol::may_release_later(release.text(), {});
