@@ -820,6 +820,17 @@ TEST(RedlockRefused, a_key_of_another_type_is_no_lock_that_is_busy) {
     }
 }
 
+TEST(RedlockRefused, a_key_of_another_type_on_one_master_is_an_error_while_another_master_is_down) {
+    fleet servers{3};
+    masters_of masters{servers.urls_of(0b011), patient_quorum};
+    servers.at(1).command({"HSET", "r", "x", "y"});
+    redlock lock{masters, "r"};
+    std::error_code ec;
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_TRUE(ec);
+    EXPECT_NE(lock.last_error().find("WRONGTYPE"), std::string::npos) << lock.last_error();
+}
+
 TEST(RedlockRefused, a_key_of_another_type_on_one_master_holds_no_token_that_has_to_be_released) {
     fleet servers{3};
     servers.at(2).command({"LPUSH", "r", "x"});

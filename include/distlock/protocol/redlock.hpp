@@ -38,7 +38,8 @@ public:
     // Returns the same as SET or, if fenced, the highest number that this master knows, not below its time in us. If another owner has the key,
     // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters. But a waiter who is
     // not next gets nil, so that it can ask less often, unless it or the next one has an obstacle ('!' in KEYS[3]).
-    // Each attempt has a new token. So a master that has ours already has been asked under another name.
+    // Each attempt has a new token. So a master that has ours already has been asked under another name. A key that is neither a string
+    // nor a sorted set (of readers or permits) is no lock, so that master returns WRONGTYPE.
     // No client can be woken here, so waiters poll. But the lock is kept for the waiter with the highest rank, as long as it asks often enough.
     // Among equals the first name in the alphabet counts. All masters have to agree on who is next: otherwise each could vote for the client
     // nearest to it, again and again. So the rank comes from the client, and not from the time at which its question arrives.
@@ -59,20 +60,20 @@ rank = tonumber(rank or -1)
 local is_kept = first and first ~= ARGV[3] and (mine < rank or mine == rank and first < ARGV[3])
 if is_kept and mine >= 0 then return (ARGV[7] or mark == '!') and holder() or false end
 if is_kept or not redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
+  local held = redis.pcall('get', KEYS[1])
+  if held == ARGV[1] then return redis.error_reply('ERR the quorum lists this master more than once') end
+  if type(held) == 'table' and type(redis.pcall('zcard', KEYS[1])) == 'table' then return held end
   if mine >= 0 then
     redis.call('set', KEYS[3], (ARGV[7] and '!' or '') .. ARGV[4] .. ' ' .. ARGV[3], 'PX', ARGV[5])
   elseif first == ARGV[3] then
     redis.call('del', KEYS[3])
-  end
-  if redis.pcall('get', KEYS[1]) == ARGV[1] then
-    return redis.error_reply('ERR the quorum lists this master more than once')
   end
   return holder()
 end
 if first then redis.call('del', KEYS[3]) end
 if ARGV[6] ~= '1' then return redis.status_reply('OK') end
 return math.max(time[1] * 1000000 + time[2], last))",
-                                                   "fe342aef68a0f59173f3eba101423bfcd54c1e6d"};
+                                                   "41ce6a72ee25c43373d05f2e8623be1b1042d748"};
 
     /// A waiting client, as the masters see it.
     struct waiter {
