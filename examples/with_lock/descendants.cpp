@@ -68,9 +68,18 @@ std::set<pid_t> children_of(pid_t parent, const std::multimap<pid_t, pid_t>& lis
     return children;
 }
 
-bool is_with_lock(pid_t process) {
+/// The file name of a process's program; empty if it is unknown. proc(5): " (deleted)" is added if the file has been removed or replaced.
+std::string program_of(pid_t process) {
     std::error_code ec;
-    return std::filesystem::equivalent("/proc/self/exe", "/proc/" + std::to_string(process) + "/exe", ec);
+    const auto name =
+        std::filesystem::read_symlink("/proc/" + std::to_string(process) + "/exe", ec).filename().string();
+    return name.substr(0, name.rfind(" (deleted)"));
+}
+
+/// Goes by the name, because an inner with_lock may be another copy, or have been updated since we started.
+bool is_with_lock(pid_t process) {
+    static const auto ours = program_of(getpid());
+    return !ours.empty() && program_of(process) == ours;
 }
 
 } // namespace

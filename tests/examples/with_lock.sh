@@ -303,6 +303,16 @@ nested)
     gone "$(<"$folder/child")" || fail 'the step goes on'
     lock_is_free || fail 'the inner lock is still taken'
 
+    # The same if it runs from another file, as after an update.
+    rm "$folder/alive"
+    cp "$with_lock" "$folder/with_lock"
+    start --ttl 4s outer -- sh -c '"$@"; :' - "$folder/with_lock" --ttl 1h job -- "${stubborn[@]}"
+    eventually there alive
+    rm "$folder/with_lock"
+    kill -TERM "$pid"
+    ends 'a script with another copy of with_lock' 143
+    lock_is_free || fail 'the lock of the other copy is still taken'
+
     # One that still waits must not start its command any more, even if it ignores TERM. It leaves the line, and is not killed in it.
     cli set job "somebody's" px 60000 >"$folder/set"
     start --ttl 2s outer -- sh -c 'trap "" TERM; "$@"; :' - "$with_lock" job -- true
