@@ -2,13 +2,7 @@
 #pragma once
 
 #include "distlock/reply.hpp"
-
-// A build may name only the folder of hiredis.h. The longer name would then find the system's header, whose structs may not fit the library.
-#if __has_include(<hiredis.h>)
-#include <hiredis.h>
-#else
-#include <hiredis/hiredis.h>
-#endif
+#include "distlock/transport/hiredis_api.hpp"
 
 #include <cstddef>
 #include <memory>
