@@ -10,6 +10,7 @@
 
 #include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
+#include <asio/redirect_error.hpp>
 #include <asio/use_future.hpp>
 #endif
 
@@ -52,20 +53,16 @@ private:
 };
 
 #ifdef CHAOS_WITH_ASIO
-/// An asio_lock whose event loop runs in another thread.
+/// An asio_lock whose event loop runs in another thread. Errors come as codes, not as exceptions in the future: libstdc++ counts the references to an
+/// exception in code that ThreadSanitizer does not see, so it reports a race if the loop's thread frees one that we have read.
 class asio_adapter : public distlock::asio_lock {
 public:
     using distlock::asio_lock::basic_asio_lock;
 
     bool try_lock_for(std::chrono::microseconds patience, std::error_code& ec) {
-        try {
-            return async_try_lock_for(patience, asio::use_future).get();
-        } catch (const std::system_error& error) {
-            ec = error.code();
-            return false;
-        }
+        return async_try_lock_for(patience, asio::redirect_error(asio::use_future, ec)).get();
     }
-    void release(std::error_code& /*ec*/) { async_release(asio::use_future).wait(); }
+    void release(std::error_code& ec) { async_release(asio::redirect_error(asio::use_future, ec)).wait(); }
 };
 #endif
 
