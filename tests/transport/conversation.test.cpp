@@ -1144,6 +1144,31 @@ TEST_F(ConversationWithSentinels, ignores_their_answer_if_the_connection_has_end
     }
 }
 
+TEST_F(ConversationWithSentinels, does_not_send_all_releases_with_each_try_at_a_server_that_is_no_master) {
+    with->drop(talk::any_stream);
+    std::string role = "*1\r\n$5\r\nslave\r\n";
+    there.answer = [&](const argv& words) { return words[0] == "ROLE" ? role : ":1\r\n"; };
+    const auto release_and_count = [&] {
+        there.heard.clear();
+        wait(ask_to_release());
+        return std::ranges::count(there.heard, argv{"DEL", "a"});
+    };
+    EXPECT_EQ(release_and_count(), 1);
+    EXPECT_EQ(release_and_count(), 0);
+    waiting_clock::time += 100ms;
+    EXPECT_EQ(release_and_count(), 3) << "by now there may be a master that hangs";
+    role = "*1\r\n$6\r\nmaster\r\n";
+    EXPECT_EQ(release_and_count(), 4);
+}
+
+TEST_F(ConversationWithSentinels, sends_releases_with_the_login_after_a_try_that_has_timed_out) {
+    with->drop(talk::any_stream);
+    there.is_silent = true;
+    expect_failure(ask({"PING"}), errc::unreachable, "no reply in time");
+    wait(ask_to_release());
+    EXPECT_TRUE(there.has_heard({"DEL", "a"}));
+}
+
 TEST_F(ConversationWithSentinels, searches_again_after_connecting_has_timed_out) {
     with->drop(talk::any_stream);
     there.connecting = stream::progress::pending;

@@ -163,8 +163,9 @@ public:
     }
     handle take_first() noexcept { return take(*first_); }
     void append(chain&& others) noexcept {
-        while (!others.empty()) {
-            push_back(others.take_first());
+        if (!others.empty()) {
+            push_back(std::move(others.first_));
+            last_ = std::exchange(others.last_, nullptr);
         }
     }
     void clear() noexcept { // one by one: otherwise each destructor would call the next, too deeply for a long chain

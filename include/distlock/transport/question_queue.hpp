@@ -204,20 +204,17 @@ public:
     /// next attempt.
     void refuse_unsent(const reply& answer, std::error_code ec, const words& why, time_point begun_at) noexcept {
         constexpr std::chrono::milliseconds long_before{50};
-        chain<question_type> kept;
-        while (!unsent_.empty()) {
-            auto each = unsent_.take_first();
-            if (each->asked_at - begun_at < long_before) {
-                each->was_refused = true;
-                if (!each->is_release) {
-                    each->coming = copy_of(answer);
-                    settle(std::move(each), ec, why);
-                    continue;
+        const auto latest = begun_at + long_before;
+        for (auto* next = unsent_.first(); next != nullptr;) {
+            auto& each = *std::exchange(next, next->next.get());
+            if (each.asked_at < latest) {
+                each.was_refused = true;
+                if (!each.is_release) {
+                    each.coming = copy_of(answer);
+                    settle(unsent_.take(each), ec, why);
                 }
             }
-            kept.push_back(std::move(each));
         }
-        unsent_ = std::move(kept);
     }
 
     /// Wakes one sleeping thread: the one with the newest command, because it has to wait longest.
