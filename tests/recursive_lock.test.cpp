@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: MIT
 #include "distlock/recursive_lock.hpp"
 
+#include "distlock/process_lock.hpp"
 #include "engine/vocabulary.hpp"
 
+#include <chrono>
 #include <mutex>
 #include <optional>
 #include <stop_token>
@@ -16,6 +18,23 @@ using recursive = recursive_lock<pipelined_lock>;
 
 static_assert(!std::is_copy_constructible_v<recursive> && !std::is_move_constructible_v<recursive>);
 static_assert(std::is_same_v<decltype(recursive_lock{std::declval<pipelined_lock&>()}), recursive>);
+
+// It has only those members that the wrapped lock has.
+template <class Lock>
+constexpr bool takes_a_ttl = requires(Lock& it) {
+    it.extend(std::chrono::seconds{1});
+};
+template <class Lock>
+constexpr bool has_last_release = requires(Lock& it) {
+    it.last_release();
+};
+template <class Lock>
+constexpr bool has_last_error = requires(Lock& it) {
+    it.last_error();
+};
+using for_threads = recursive_lock<process_lock<pipelined_lock>>;
+static_assert(takes_a_ttl<recursive> && has_last_release<recursive> && has_last_error<recursive>);
+static_assert(!takes_a_ttl<for_threads> && !has_last_release<for_threads> && !has_last_error<for_threads>);
 
 class RecursiveLock : public lock_test {
 protected:

@@ -44,6 +44,10 @@ class recursive_lock : detail::lockable<recursive_lock<Lock>, lease_clock> {
     // A process_lock looks for the members that need these.
     static constexpr bool shows_options = requires(const Lock& its) { its.fenced(); };
     static constexpr bool shows_outages = requires(const Lock& its) { its.unanswered_since(); };
+    // And it lacks the members that need these.
+    static constexpr bool changes_ttl = requires(Lock & its) { its.extend(std::chrono::milliseconds{}); };
+    static constexpr bool shows_release = requires(Lock & its) { its.last_release(); };
+    static constexpr bool shows_error = requires(Lock & its) { its.last_error(); };
 
 public:
     /// The unit of a ttl.
@@ -112,8 +116,10 @@ public:
     /// @{
     bool extend() { return lock_.extend(); }
     bool extend(std::error_code& ec) { return lock_.extend(ec); }
-    bool extend(std::chrono::milliseconds ttl) { return lock_.extend(ttl); }
-    bool extend(std::chrono::milliseconds ttl, std::error_code& ec) { return lock_.extend(ttl, ec); }
+    bool extend(std::chrono::milliseconds ttl) requires changes_ttl { return lock_.extend(ttl); }
+    bool extend(std::chrono::milliseconds ttl, std::error_code& ec) requires changes_ttl {
+        return lock_.extend(ttl, ec);
+    }
     bool owns_lock() const noexcept { return lock_.owns_lock(); }
     explicit operator bool() const noexcept { return owns_lock(); }
     lease_clock::time_point valid_until() const noexcept { return lock_.valid_until(); }
@@ -128,8 +134,8 @@ public:
     std::string_view token() const noexcept { return lock_.token(); }
     std::stop_token stop_token() const { return lock_.stop_token(); }
     loss_reason lost() const noexcept { return lock_.lost(); }
-    release_outcome last_release() const noexcept { return lock_.last_release(); }
-    std::string last_error() const { return lock_.last_error(); }
+    release_outcome last_release() const noexcept requires shows_release { return lock_.last_release(); }
+    std::string last_error() const requires shows_error { return lock_.last_error(); }
     /// @}
 
 private:
