@@ -48,6 +48,7 @@ with_lock runs as two processes: if both get KILL or STOP, nobody is left to end
 started. If the second gets KILL, the first kills all its children, also those that it has inherited
 by "exec with_lock". It cannot end another user's processes: write
 "sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
+Send TERM to the first process: the second, which is the command's parent, ignores it.
 
 If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt
 before it exits. Another signal ends that.
