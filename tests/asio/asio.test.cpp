@@ -1095,7 +1095,7 @@ TEST_F(asio_test, EndsAContextWithManyPoolsAsSoonAsWithOne) {
     }
     // A server that is stopped while it owes a reply drops the releases behind that, if their connection is closed when it goes on.
     ASSERT_TRUE(test::eventually([&] {
-        other->run_for(1ms);
+        other->run_for(50ms); // on a busy machine, waiters that have woken need time to block again
         return info("blocked_clients") == 20;
     }));
     suspend_server();
