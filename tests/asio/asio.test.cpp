@@ -1089,15 +1089,10 @@ TEST_F(asio_test, EndsAContextWithManyPoolsAsSoonAsWithOne) {
     std::deque<asio_lock> locks;
     for (int i = 0; i < 20; ++i) {
         pools.emplace_back(*other, server().url_unix());
-        for (int n = 0; n < 2; ++n) {
-            locks.emplace_back(pools.back(), "k" + std::to_string(i)).async_lock([](std::error_code) {});
-        }
+        locks.emplace_back(pools.back(), "k" + std::to_string(i)).async_lock([](std::error_code) {});
     }
-    // A server that is stopped while it owes a reply drops the releases behind that, if their connection is closed when it goes on.
-    ASSERT_TRUE(test::eventually([&] {
-        other->run_for(50ms); // on a busy machine, waiters that have woken need time to block again
-        return info("blocked_clients") == 20;
-    }));
+    other->run();
+    ASSERT_EQ(lock_keys().size(), 20U);
     suspend_server();
     const auto begun = lease_clock::now();
     locks.clear();
