@@ -148,9 +148,13 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     const auto pause = [&] {
         return std::min<std::chrono::milliseconds>(chosen.ttl / 20, lock.remaining() > chosen.ttl / 2 ? 1s : 20ms);
     };
+    message news;
+    lock.token().copy(news.token.data(), news.token.size() - 1);
     do {
-        command.tell(
-            {.valid_until = lock.valid_until(), .lost = lock.lost(), .fence = chosen.permits == 0 ? lock.fence() : 0});
+        news.valid_until = lock.valid_until();
+        news.lost = lock.lost();
+        news.fence = chosen.permits == 0 ? lock.fence() : 0;
+        command.tell(news);
     } while (!command.ends_within(pause()));
     if (command.has_given_up()) {
         const auto without_trouble = lock.last_error();
@@ -173,24 +177,41 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     return code;
 }
 
+/// Calls `use` with a lock of the chosen kind.
+template <class Use>
+auto with_lock_of_kind(distlock::pool<>& redis, const options& chosen, distlock::lock_options wanted, Use use) {
+    wanted.fenced = chosen.permits == 0;
+    return chosen.shared        ? use(reader<distlock::pool<>>{redis, chosen.key, wanted})
+           : chosen.permits > 0 ? use(distlock::semaphore{redis, chosen.key, chosen.permits, wanted})
+                                : use(distlock::redis_lock{redis, chosen.key, wanted});
+}
+
+/// Runs in the supervisor's process, when the one that had the lock was killed. If it fails, the lease runs out.
+void release_for_the_killed(const options& chosen, const char* token, distlock::lease_clock::duration held) {
+    // adopt() counts both from now. The ttl is short, so that a failure does not keep the lock taken for longer.
+    const auto min_hold = std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held));
+    auto redis = connections_for(chosen);
+    with_lock_of_kind(redis, chosen, {.ttl = std::max(min_hold, 1000ms), .min_hold = min_hold}, [&](auto lock) {
+        std::error_code ec;
+        if (lock.adopt(token, ec)) {
+            lock.release(ec);
+        }
+    });
+}
+
 } // namespace
 
 int hold(const options& chosen) {
     std::signal(SIGCHLD, SIG_DFL); // while it is ignored, waitpid() returns no exit codes
     reserve_standard_streams();
     auto redis = connections_for(chosen);
-    supervisor command{chosen}; // before there are threads
+    supervisor command{chosen, release_for_the_killed}; // before there are threads
     const signal_relay signals{command};
     distlock::watchdog watchdog{redis};
-    const distlock::lock_options wanted{.ttl = chosen.ttl,
-                                        .fenced = chosen.permits == 0,
-                                        .owner = host_and_process(),
-                                        .min_hold = chosen.min_hold,
-                                        .watchdog = &watchdog};
-    const auto run = [&](auto lock) { return run_with(lock, redis, chosen, command, signals); };
-    return chosen.shared        ? run(reader<distlock::pool<>>{redis, chosen.key, wanted})
-           : chosen.permits > 0 ? run(distlock::semaphore{redis, chosen.key, chosen.permits, wanted})
-                                : run(distlock::redis_lock{redis, chosen.key, wanted});
+    const distlock::lock_options wanted{
+        .ttl = chosen.ttl, .owner = host_and_process(), .min_hold = chosen.min_hold, .watchdog = &watchdog};
+    return with_lock_of_kind(redis, chosen, wanted,
+                             [&](auto lock) { return run_with(lock, redis, chosen, command, signals); });
 }
 
 } // namespace with_lock

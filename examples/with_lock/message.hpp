@@ -4,6 +4,7 @@
 #include <distlock/clock.hpp>
 #include <distlock/outcome.hpp>
 
+#include <array>
 #include <cstdint>
 
 namespace with_lock {
@@ -20,6 +21,8 @@ struct message {
     distlock::lease_clock::time_point valid_until{};
     distlock::loss_reason lost = distlock::loss_reason::none;
     std::uint64_t fence = 0;
+    /// Ends with a null. There is room for the longest owner label.
+    std::array<char, 512> token{};
 };
 
 } // namespace with_lock

@@ -45,8 +45,9 @@ Ctrl-C and Ctrl-Z work too, unless the command has taken the terminal over, as a
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
 ended the command, or with_lock has got TERM, that is ended too.
 with_lock runs as two processes: if both get KILL or STOP, nobody is left to end what the command has
-started. If the second gets KILL, the first kills all its children, also those that it has inherited
-by "exec with_lock". It cannot end another user's processes: write
+started, and the lock stays taken until its ttl is over. If the first gets KILL, the second ends the
+command and releases the lock. If the second gets KILL, the first kills all its children, also those
+that it has inherited by "exec with_lock". It cannot end another user's processes: write
 "sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
 Send TERM to the first process: the second, which is the command's parent, ignores it.
 
@@ -91,7 +92,8 @@ command_line parse(int argc, char** argv) {
     CLI::App app{description, "with_lock"};
     app.formatter(std::make_shared<usage>());
     app.footer(footer);
-    app.add_option("KEY", chosen.key, "The name of the lock")->required();
+    app.add_option("KEY", chosen.key, "The name of the lock. It may have a } only if it has a\nhash tag, as in a{b}c")
+        ->required();
     auto* const url =
         app.add_option(
                "--url", chosen.url,

@@ -25,11 +25,12 @@ using namespace std::chrono_literals;
 using distlock::lease_clock;
 using distlock::loss_reason;
 
-supervision::supervision(const options& chosen, int socket, const sigset_t& blocked)
+supervision::supervision(const options& chosen, int socket, const sigset_t& blocked, release_function release)
     : chosen_{chosen}
     , margin_{std::min<duration>(chosen.ttl / 4, 10s)}
     , socket_{socket}
-    , blocked_{blocked} {
+    , blocked_{blocked}
+    , release_{release} {
     sigset_t child{};
     sigemptyset(&child);
     sigaddset(&child, SIGCHLD);
@@ -48,6 +49,7 @@ int supervision::run() {
     if (const auto* const reason = reason_to_end()) { // suspended at the wrong moment
         return give_up(std::string{reason} + ", so the command is not run");
     }
+    started_at_ = lease_clock::now();
     terminal_.remember();
     command_ = start(chosen_.command, {.key = chosen_.key, .fence = lease_.fence}, blocked_);
     while (!has_ended()) {
@@ -55,7 +57,7 @@ int supervision::run() {
             end_all();
             return give_up(std::string{reason} + ", so the command is ended");
         }
-        wait_for_news();
+        wait_for_news(1s); // no longer: poll()'s clock stands still while the machine sleeps, and the lease does not
     }
     const bool is_overdue = lease_clock::now() >= lease_.valid_until;
     const int code = WIFSIGNALED(status_) ? exit_code::signalled + WTERMSIG(status_) : WEXITSTATUS(status_);
@@ -141,9 +143,8 @@ const char* supervision::reason_to_end() const {
                                                                 : nullptr;
 }
 
-void supervision::wait_for_news() {
-    // At most a second: poll()'s clock stands still while the machine sleeps, and the lease does not.
-    const auto time = std::clamp<duration>(lease_.valid_until - margin_ - lease_clock::now(), 0s, 1s);
+void supervision::wait_for_news(duration longest) {
+    const auto time = std::clamp<duration>(lease_.valid_until - margin_ - lease_clock::now(), 0s, longest);
     std::array<pollfd, 2> sources{{{socket_, POLLIN, 0}, {child_ended_, POLLIN, 0}}};
     poll(sources.data(), sources.size(), static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(time).count()));
     while (!orphaned_ && poll(sources.data(), 1, 0) > 0) { // all of them: after a pause, the first is out of date
@@ -155,7 +156,7 @@ void supervision::wait_for_news() {
     }
 }
 
-/// Ends the command and all its descendants, first with TERM and then with KILL.
+/// Ends the command and all its descendants, first with TERM and then with KILL. Then releases the lock, if with_lock no longer can.
 void supervision::end_all() {
     const auto begun = lease_clock::now();
     const auto kill_at = std::min(begun + margin_ / 2, lease_.valid_until - margin_ / 2);
@@ -174,6 +175,11 @@ void supervision::end_all() {
         std::this_thread::sleep_for(10ms);
     }
     terminal_.take_back();
+    command_ = 0; // its number may be another process's by now
+    wait_for_news(0s);
+    if (orphaned_) {
+        release_(chosen_, lease_.token.data(), lease_clock::now() - started_at_);
+    }
 }
 
 } // namespace with_lock

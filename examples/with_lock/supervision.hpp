@@ -15,12 +15,15 @@
 
 namespace with_lock {
 
+/// Releases the lease with this token, which has been held for that long.
+using release_function = void (*)(const options& chosen, const char* token, distlock::lease_clock::duration held);
+
 /// What the supervisor's process does: waits for the lock, runs the command, and ends it before the lease is over.
 class supervision {
 public:
     /// Messages come from `socket`. When it is closed, the process that has the lock is dead. All signals have to be blocked; the command
     /// starts with the signal mask `blocked`.
-    supervision(const options& chosen, int socket, const sigset_t& blocked);
+    supervision(const options& chosen, int socket, const sigset_t& blocked, release_function release);
 
     /// Returns the exit code.
     int run();
@@ -35,7 +38,7 @@ private:
     int signal_before_start() const;
     bool has_ended();
     const char* reason_to_end() const;
-    void wait_for_news();
+    void wait_for_news(duration longest);
     void end_all();
 
     const options& chosen_;
@@ -43,6 +46,7 @@ private:
     duration margin_;
     int socket_;
     sigset_t blocked_;
+    release_function release_;
     int child_ended_ = -1; // becomes readable when a child ends
     message lease_;
     terminal terminal_;
@@ -50,6 +54,7 @@ private:
     bool orphaned_ = false;
     bool is_told_to_end_ = false; // see message::from_outer
     pid_t command_ = 0;
+    time_point started_at_{};
     int status_ = 0;
 };
 

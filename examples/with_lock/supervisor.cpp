@@ -3,7 +3,6 @@
 
 #include "descendants.hpp"
 #include "exit_code.hpp"
-#include "supervision.hpp"
 
 #include <poll.h>
 #include <sys/socket.h>
@@ -21,9 +20,9 @@
 namespace with_lock {
 namespace {
 
-int supervise(const options& chosen, int socket, const sigset_t& blocked) {
+int supervise(const options& chosen, int socket, const sigset_t& blocked, release_function release) {
     try {
-        return supervision{chosen, socket, blocked}.run();
+        return supervision{chosen, socket, blocked, release}.run();
     } catch (const std::exception& trouble) {
         signal_descendants({SIGKILL});
         std::cerr << std::string{"with_lock: "} + trouble.what() + '\n';
@@ -33,7 +32,7 @@ int supervise(const options& chosen, int socket, const sigset_t& blocked) {
 
 } // namespace
 
-supervisor::supervisor(const options& chosen) {
+supervisor::supervisor(const options& chosen, release_function release) {
     std::array<int, 2> ends{};
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) != 0) {
         throw std::system_error{errno, std::generic_category(), "socketpair"};
@@ -47,7 +46,7 @@ supervisor::supervisor(const options& chosen) {
     process_ = fork();
     if (process_ == 0) {
         close(ends[0]);
-        _exit(supervise(chosen, ends[1], blocked));
+        _exit(supervise(chosen, ends[1], blocked, release));
     }
     sigprocmask(SIG_SETMASK, &blocked, nullptr);
     close(ends[1]);

@@ -3,6 +3,7 @@
 
 #include "message.hpp"
 #include "options.hpp"
+#include "supervision.hpp"
 
 #include <sys/types.h>
 
@@ -15,7 +16,8 @@ namespace with_lock {
 class supervisor {
 public:
     /// Starts it. It waits for the first message to run the command. To be called before there are threads.
-    explicit supervisor(const options& chosen);
+    /// If this process is killed, the supervisor calls `release` once the command has ended.
+    supervisor(const options& chosen, release_function release);
     supervisor(const supervisor&) = delete;
     supervisor& operator=(const supervisor&) = delete;
     /// Ends it, if it has not run the command yet.

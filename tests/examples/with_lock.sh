@@ -16,6 +16,11 @@ start() {
 }
 # ends <what> <exit code> [<part of its message>]
 ends() {
+    local limit=$((SECONDS + 100))
+    until gone "$pid"; do
+        ((SECONDS < limit)) || fail "$1 does not end: $(cat "$folder/err" "$folder/screen" 2>/dev/null)"
+        sleep 0.02
+    done
     code=0
     wait "$pid" || code=$?
     expect "exit code of $1 ($(<"$folder/err"))" "$code" "$2"
@@ -41,6 +46,22 @@ ended_in_time() {
         END { late = last - end - ttl; if (late > longest) { print late " s too late"; exit 1 } }' "$folder/alive" >&2 ||
         fail 'the command outlived its lease'
 }
+
+# "${listener[@]}" <signal to report> <signal to end at>: writes its parent to $folder/supervisor when it is ready, and exits with 3.
+# Not bash: on a busy machine, bash 5.2 now and then does not run a trap.
+cat >"$folder/listener" <<'PERL'
+my ($file, $reported, $last) = @ARGV;
+$| = 1;
+$SIG{$reported} = sub { print "heard $reported\n" };
+$SIG{$last} = sub { print "heard $last\n"; exit 3 };
+open my $ready, '>', $file or die;
+print $ready getppid, "\n";
+close $ready;
+select undef, undef, undef, 0.02 while 1;
+PERL
+listener=(perl "$folder/listener" "$folder/supervisor")
+# "${sleeper[@]}": writes $folder/begun and sleeps. A shell that starts sleep(1) can miss a Ctrl-C that comes just then.
+sleeper=(perl -e 'open my $file, ">", shift; syswrite $file, "\n"; sleep 30' "$folder/begun")
 
 # A terminal: what is written to descriptor 9 is typed there.
 open_terminal() {
@@ -183,16 +204,14 @@ inspect)
 signals)
     start_server
     for signal in TERM INT HUP QUIT USR1 ALRM PIPE XCPU PWR ABRT RTMIN RTMAX; do
-        rm -f "$folder/begun"
+        rm -f "$folder/supervisor"
         # bash starts what is in the background with INT and QUIT ignored.
-        env --default-signal "$with_lock" job -- bash -c "
-            trap 'echo $signal; exit 3' $signal
-            echo >'$folder/begun'; while :; do sleep 0.02; done" >"$folder/got" &
+        env --default-signal "$with_lock" job -- "${listener[@]}" "$signal" "$signal" >"$folder/got" &
         pid=$!
-        eventually there begun
+        eventually there supervisor
         kill -s "$signal" "$pid"
         ends "a command that heard $signal" 3
-        expect 'what it heard' "$(<"$folder/got")" "$signal"
+        expect 'what it heard' "$(<"$folder/got")" "heard $signal"
         lock_is_free || fail "the lock is still taken after $signal"
     done
 
@@ -351,7 +370,32 @@ killed)
     ends 'a killed with_lock' 137
     eventually gone "$(<"$folder/supervisor")"
     ended_in_time
+
+    # The supervisor releases the lock, whatever its kind, and keeps to --min-hold.
+    kill_holder() { # <option>...
+        rm -f "$folder/supervisor"
+        start --ttl 1h "$@" job -- "${listener[@]}" TERM TERM >"$folder/got"
+        eventually there supervisor
+        kill -KILL "$pid"
+        ends "a killed with_lock $*" 137
+        eventually gone "$(<"$folder/supervisor")"
+    }
+    for kind in --fair --shared --permits=2; do
+        kill_holder "$kind"
+        lock_is_free || fail "the lock is still taken with $kind"
+    done
+    kill_holder --min-hold 10min
+    left=$(cli pttl job)
+    ((left > 500000 && left <= 600000)) || fail "$left ms are left of --min-hold"
     cli del job >"$folder/del"
+
+    # But not while the command lives.
+    start_stubborn 20
+    kill -KILL "$pid"
+    ends 'a killed with_lock' 137
+    eventually lock_is_free
+    gone "$(<"$folder/child")" || fail 'the lock was released before the command had ended'
+    eventually gone "$(<"$folder/supervisor")"
 
     start_stubborn 9
     kill -KILL "$(<"$folder/supervisor")"
@@ -468,30 +512,27 @@ unnoticed)
 terminal)
     start_server
     # Ctrl-C arrives once; what is typed arrives.
-    open_terminal "'$with_lock' job -- bash -c '
-        read line; echo \"read \$line\"
-        trap \"echo interrupted\" INT; trap \"exit 3\" TERM
-        echo \$PPID >\"$folder/supervisor\"; while :; do sleep 0.02; done'"
+    open_terminal "'$with_lock' job -- sh -c 'read line; echo \$line >$folder/read; exec \"\$@\"' - ${listener[*]@Q} INT TERM"
     echo something >&9
     eventually there supervisor
     printf '\003' >&9
-    interrupted() { grep -q interrupted "$folder/screen"; }
+    interrupted() { grep -q 'heard INT' "$folder/screen"; }
     eventually interrupted
     # To the supervisor's parent: a second INT would have gone the same way, and before this.
     kill -TERM "$(awk '{ print $4 }' "/proc/$(<"$folder/supervisor")/stat")"
     ends 'a command at a terminal' 3
-    expect_part 'the screen' "$(<"$folder/screen")" 'read something'
-    expect 'how often it was interrupted' "$(grep -c interrupted "$folder/screen")" 1
+    expect 'what it has read' "$(<"$folder/read")" something
+    expect 'how often it was interrupted' "$(grep -c 'heard INT' "$folder/screen")" 1
     exec 9>&-
     rm "$folder/keys"
 
     # The terminal does not reach a command in a process group of its own.
-    open_terminal "'$with_lock' job -- setsid bash -c 'echo >$folder/apart; sleep 30; :'"
-    eventually there apart
+    open_terminal "'$with_lock' job -- setsid bash -c '\"\$@\"; :' - ${sleeper[*]@Q}"
+    eventually there begun
     printf '\003' >&9
     ends 'a command in its own process group' 130
     exec 9>&-
-    rm "$folder/keys"
+    rm "$folder/keys" "$folder/begun"
 
     # An interactive shell takes the terminal for itself. The script gets it back, with its echo, when that shell is killed.
     open_terminal "sh -c \"'$with_lock' --ttl 2s job -- bash --norc -i; stty -a >'$folder/modes'; read line; exit \\\$line\""
@@ -506,7 +547,7 @@ terminal)
     rm "$folder/keys"
 
     # A script stops at Ctrl-C, as without with_lock.
-    open_terminal "bash -c '\"$with_lock\" job -- sh -c \"echo >$folder/begun; sleep 30\"; echo >\"$folder/went_on\"'"
+    open_terminal "bash -c '\"\$@\"; echo >$folder/went_on' - '$with_lock' job -- ${sleeper[*]@Q}"
     eventually there begun
     printf '\003' >&9
     ends 'a script' 130
