@@ -199,7 +199,7 @@ TEST(Sentinel, an_error_names_the_server_that_was_tried_and_not_the_last_master)
     std::error_code ec;
     ASSERT_TRUE(eventually([&] {
         if (lock.try_lock(ec)) {
-            lock.release();
+            lock.release(ec); // the connection may have gone to the other server just now
         }
         return ec && lock.last_error().ends_with("Authentication required.");
     }));
