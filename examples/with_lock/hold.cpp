@@ -27,6 +27,8 @@ namespace {
 
 using namespace std::chrono_literals;
 
+constexpr auto longest_release = 5s;
+
 /// The owner label, which --inspect shows.
 std::string host_and_process() {
     std::array<char, 200> host{};
@@ -85,7 +87,7 @@ template <class Lock>
 distlock::release_outcome release(Lock& lock, const signal_relay& signals) {
     const int before = signals.count();
     std::error_code ec;
-    const auto give_up_at = std::min(lock.valid_until(), distlock::lease_clock::now() + 5s);
+    const auto give_up_at = std::min(lock.valid_until(), distlock::lease_clock::now() + longest_release);
     auto outcome = lock.release(ec);
     while (ec && distlock::lease_clock::now() < give_up_at && signals.count() == before) {
         distlock::lease_clock::sleep_until(distlock::lease_clock::now() + 100ms);
@@ -186,15 +188,26 @@ auto with_lock_of_kind(distlock::pool<>& redis, const options& chosen, distlock:
                                 : use(distlock::redis_lock{redis, chosen.key, wanted});
 }
 
-/// Runs in the supervisor's process, when the one that had the lock was killed. If it fails, the lease runs out.
+/// Runs in the supervisor's process, when the one that had the lock was killed. It tries for as long as that one would have.
 void release_for_the_killed(const options& chosen, const char* token, distlock::lease_clock::duration held) {
-    // adopt() counts both from now. The ttl is short, so that a failure does not keep the lock taken for longer.
+    using clock = distlock::lease_clock;
+    // adopt() counts it from now.
     const auto min_hold = std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held));
+    const auto give_up_at = clock::now() + std::min<clock::duration>(chosen.ttl, longest_release);
     auto redis = connections_for(chosen);
-    with_lock_of_kind(redis, chosen, {.ttl = std::max(min_hold, 1000ms), .min_hold = min_hold}, [&](auto lock) {
+    with_lock_of_kind(redis, chosen, {.ttl = chosen.ttl, .min_hold = min_hold}, [&](auto lock) {
         std::error_code ec;
-        if (lock.adopt(token, ec)) {
-            lock.release(ec);
+        for (bool is_ours = false;; clock::sleep_until(clock::now() + 100ms)) {
+            is_ours = is_ours || lock.adopt(token, ec);
+            if (is_ours) {
+                lock.release(ec);
+            }
+            if (!ec) {
+                return;
+            }
+            if (clock::now() >= give_up_at) {
+                return report(distlock::release_outcome::unknown, lock, chosen);
+            }
         }
     });
 }

@@ -45,9 +45,13 @@ Ctrl-C and Ctrl-Z work too, unless the command has taken the terminal over, as a
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
 ended the command, or with_lock has got TERM, that is ended too.
 with_lock runs as two processes: if both get KILL or STOP, nobody is left to end what the command has
-started, and the lock stays taken until its ttl is over. If the first gets KILL, the second ends the
-command and releases the lock. If the second gets KILL, the first kills all its children, also those
-that it has inherited by "exec with_lock". It cannot end another user's processes: write
+started, and the lock stays taken until its ttl is over. "timeout -k" and "kill -9 %1" do that, because
+they signal the whole process group: write "timeout --foreground -k".
+If the first gets KILL while the command runs, the second ends the command and releases the lock. The
+caller does not wait for that, so a lock around this one may be released before the command has ended.
+KILL just before or after the command leaves the lock taken until its ttl is over.
+If the second gets KILL, the first kills all its children, also those that it has inherited by
+"exec with_lock". with_lock cannot end another user's processes: write
 "sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
 Send TERM to the first process: the second, which is the command's parent, ignores it.
 

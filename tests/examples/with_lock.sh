@@ -8,6 +8,7 @@ export DISTLOCK_URL=unix://$folder/socket
 # there <file>: a command has written it.
 there() { [[ -s $folder/$1 ]]; }
 lock_is_free() { [[ $(cli exists job) == 0 ]]; }
+refused_often() { [[ $(cli info errorstats) =~ NOREPLICAS:count=([0-9]+) ]] && ((BASH_REMATCH[1] > 5)); }
 
 # start <argument>...: with_lock in the background, $pid.
 start() {
@@ -389,7 +390,22 @@ killed)
     ((left > 500000 && left <= 600000)) || fail "$left ms are left of --min-hold"
     cli del job >"$folder/del"
 
-    # But not while the command lives.
+    # It tries again if the server refuses, and says so if that does not end.
+    for ends_well in true false; do
+        rm -f "$folder/supervisor"
+        start --ttl 1h job -- "${listener[@]}" TERM TERM >"$folder/got"
+        eventually there supervisor
+        cli config set min-replicas-to-write 1 >"$folder/set"
+        kill -KILL "$pid"
+        if $ends_well; then eventually refused_often; else eventually gone "$(<"$folder/supervisor")"; fi
+        cli config set min-replicas-to-write 0 >"$folder/set"
+        if $ends_well; then eventually lock_is_free; fi
+        eventually gone "$(<"$folder/supervisor")"
+    done
+    ends 'a killed with_lock whose release is refused' 137 'the lock may stay taken until its ttl is over'
+    cli del job >"$folder/del"
+
+    # It does not release the lock while the command lives.
     start_stubborn 20
     kill -KILL "$pid"
     ends 'a killed with_lock' 137
@@ -491,7 +507,6 @@ blip)
     # The server refuses the first few attempts to release the lock.
     start_server
     start --ttl 1h job -- redis-cli -s "$folder/socket" config set min-replicas-to-write 1
-    refused_often() { [[ $(cli info errorstats) =~ NOREPLICAS:count=([0-9]+) ]] && ((BASH_REMATCH[1] > 5)); }
     eventually refused_often
     cli config set min-replicas-to-write 0 >"$folder/set"
     ends 'a command whose release was late' 0
