@@ -36,7 +36,7 @@ namespace distlock {
 /// After the lease was lost, locking again fails with errc::not_held, because the outer levels are not protected any
 /// more either. Unlock these as usual; after the last unlock you can lock it again.
 ///
-/// Use the wrapped lock only through this object. Members that Lock does not have are missing here too.
+/// Use the wrapped lock only through this object. It offers the members below, as far as Lock has them; eval_if_held() is not among them.
 template <class Lock>
 class recursive_lock : detail::lockable<recursive_lock<Lock>, lease_clock> {
     using base = detail::lockable<recursive_lock, lease_clock>;
