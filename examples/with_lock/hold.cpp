@@ -27,8 +27,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr auto longest_release = 5s;
-
 /// The owner label, which --inspect shows.
 std::string host_and_process() {
     std::array<char, 200> host{};
@@ -82,17 +80,30 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
     return lock.try_lock(); // waits longer for an answer: one that comes just after the deadline is no outage
 }
 
-/// Tries for some time, because nobody does once this process has ended. One more signal ends that after the current try.
+/// Repeats a release for some time, because nobody does once this process has ended. `is_over` tries once. Returns its last result.
+template <class Try>
+bool keep_trying(distlock::lease_clock::time_point lease_ends_at, Try is_over) {
+    using clock = distlock::lease_clock;
+    const auto give_up_at = std::min(lease_ends_at, clock::now() + 5s);
+    while (!is_over()) {
+        if (clock::now() >= give_up_at) {
+            return false;
+        }
+        clock::sleep_until(clock::now() + 100ms);
+    }
+    return true;
+}
+
+/// One more signal ends it after the current try.
 template <class Lock>
 distlock::release_outcome release(Lock& lock, const signal_relay& signals) {
     const int before = signals.count();
-    std::error_code ec;
-    const auto give_up_at = std::min(lock.valid_until(), distlock::lease_clock::now() + longest_release);
-    auto outcome = lock.release(ec);
-    while (ec && distlock::lease_clock::now() < give_up_at && signals.count() == before) {
-        distlock::lease_clock::sleep_until(distlock::lease_clock::now() + 100ms);
+    auto outcome = distlock::release_outcome::unknown;
+    keep_trying(lock.valid_until(), [&] {
+        std::error_code ec;
         outcome = lock.release(ec);
-    }
+        return !ec || signals.count() != before;
+    });
     return outcome;
 }
 
@@ -188,26 +199,23 @@ auto with_lock_of_kind(distlock::pool<>& redis, const options& chosen, distlock:
                                 : use(distlock::redis_lock{redis, chosen.key, wanted});
 }
 
-/// Runs in the supervisor's process, when the one that had the lock was killed. It tries for as long as that one would have.
+/// Runs in the supervisor's process, when the one that had the lock was killed.
 void release_for_the_killed(const options& chosen, const char* token, distlock::lease_clock::duration held) {
-    using clock = distlock::lease_clock;
     // adopt() counts it from now.
     const auto min_hold = std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held));
-    const auto give_up_at = clock::now() + std::min<clock::duration>(chosen.ttl, longest_release);
     auto redis = connections_for(chosen);
     with_lock_of_kind(redis, chosen, {.ttl = chosen.ttl, .min_hold = min_hold}, [&](auto lock) {
-        std::error_code ec;
-        for (bool is_ours = false;; clock::sleep_until(clock::now() + 100ms)) {
+        bool is_ours = false;
+        const auto adopt_and_release = [&] {
+            std::error_code ec;
             is_ours = is_ours || lock.adopt(token, ec);
             if (is_ours) {
                 lock.release(ec);
             }
-            if (!ec) {
-                return;
-            }
-            if (clock::now() >= give_up_at) {
-                return report(distlock::release_outcome::unknown, lock, chosen);
-            }
+            return !ec;
+        };
+        if (!keep_trying(distlock::lease_clock::now() + chosen.ttl, adopt_and_release)) {
+            report(distlock::release_outcome::unknown, lock, chosen);
         }
     });
 }
