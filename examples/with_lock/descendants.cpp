@@ -13,12 +13,14 @@
 #include <filesystem>
 #include <fstream>
 #include <map>
+#include <optional>
 #include <set>
 #include <span>
 #include <stdexcept>
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <utility>
 #include <vector>
 
 namespace with_lock {
@@ -50,20 +52,38 @@ std::multimap<pid_t, pid_t> children_by_parent() {
     return all;
 }
 
-/// With the mount option hidepid, /proc lists only some of the processes, but a parent still names its children (proc(5)). Not every kernel has
-/// that file. The children of a hidden process are only found when it has ended and we have adopted them, so they may get KILL without TERM.
-std::set<pid_t> children_of(pid_t parent, const std::multimap<pid_t, pid_t>& listed) {
-    std::set<pid_t> children;
-    for (auto [each, last] = listed.equal_range(parent); each != last; ++each) {
-        children.insert(each->second);
-    }
+/// The children that a process names in /proc/PID/task/TID/children (proc(5)). Nothing if the kernel has no such file, or if the mount option
+/// hidepid hides the process.
+std::optional<std::set<pid_t>> named_children(pid_t parent) {
+    std::optional<std::set<pid_t>> children;
     std::error_code ec;
     for (std::filesystem::directory_iterator thread{"/proc/" + std::to_string(parent) + "/task", ec}, end;
          !ec && thread != end; thread.increment(ec)) {
-        std::ifstream file{thread->path() / "children"};
-        for (pid_t child = 0; file >> child;) {
-            children.insert(child);
+        for (int i = 0; i < 2; ++i) { // proc(5): a child may be left out if another one ends meanwhile
+            std::ifstream file{thread->path() / "children"};
+            if (file && !children) {
+                children.emplace();
+            }
+            for (pid_t child = 0; file >> child;) {
+                children->insert(child);
+            }
         }
+    }
+    return children;
+}
+
+/// `all` is only filled if there is no other way: with thousands of processes, that takes longer than a short lease has left.
+/// The hidden children of a hidden process are only found when it has ended and we have adopted them, so they may get KILL without TERM.
+std::set<pid_t> children_of(pid_t parent, std::multimap<pid_t, pid_t>& all) {
+    if (auto named = named_children(parent)) {
+        return std::move(*named);
+    }
+    if (all.empty() && getpgid(parent) >= 0) { // otherwise it has just ended
+        all = children_by_parent();
+    }
+    std::set<pid_t> children;
+    for (auto [each, last] = all.equal_range(parent); each != last; ++each) {
+        children.insert(each->second);
     }
     return children;
 }
@@ -99,11 +119,11 @@ void keep_descendants() {
 
 void signal_descendants(std::initializer_list<int> signals, bool spares_with_lock) {
     // All are found first: what one of them starts to clean up after the signal must not get it too.
-    const auto listed = children_by_parent();
+    std::multimap<pid_t, pid_t> all;
     const bool is_passed_on = *signals.begin() == SIGTERM;
     std::vector<pid_t> family{getpid()};
     for (std::size_t i = 0; i < family.size(); ++i) {
-        auto children = children_of(family[i], listed);
+        auto children = children_of(family[i], all);
         if (i > 0 && is_passed_on && is_with_lock(family[i])) {
             std::erase_if(children, is_with_lock); // its supervisor; other children were started before an exec
         }

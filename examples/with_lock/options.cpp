@@ -39,7 +39,7 @@ The command never runs on without the lock. If the lock cannot be renewed, the c
 has started get TERM before the lease is over (when a quarter of the ttl is left, 10 s at most), and KILL
 after half of that time. The same happens when with_lock is killed, when it stays suspended (Ctrl-Z)
 for so long, and within about a third of the ttl when somebody deletes the lock. (Where /proc hides a
-process, its children may get only KILL.)
+process, its children may get only KILL, and late if the machine has thousands of processes.)
 A command that stops only itself keeps the lock and the terminal, until with_lock gets TERM or HUP.
 Ctrl-C and Ctrl-Z work too, unless the command has taken the terminal over, as a shell does.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has

@@ -464,6 +464,19 @@ hidden)
     [[ $(<"$folder/err") != *'cannot be killed'* ]] || fail 'the command was not found'
     gone "$(<"$folder/child")" || fail 'its child goes on without the lock'
     ;;
+others)
+    # A look at each process of a large machine takes so long that the command would outlive its lease.
+    [[ -e /proc/$$/task/$$/children ]] && strace -o /dev/null true || exit 77
+    start_server
+    # LeakSanitizer does not work under ptrace.
+    ASAN_OPTIONS=detect_leaks=0 strace -f -e trace=%file -o "$folder/files" "$with_lock" --ttl 6s job -- "${stubborn[@]}" 2>"$folder/err" &
+    pid=$!
+    eventually there alive
+    cli del job >"$folder/del"
+    ends 'a command whose lock was deleted' 124
+    grep -q "\"/proc/$(<"$folder/child")/" "$folder/files" || fail 'strace has not seen the search'
+    ! grep "\"/proc/$server/" "$folder/files" || fail 'it has looked at a process that is not ours'
+    ;;
 full_stderr)
     # The command is ended even if nobody reads our messages.
     start_server
