@@ -47,7 +47,7 @@ struct timed_server {
                                                      lockstep_clock::wake_the_other};
         lockstep_clock::sleep_until(std::min(answered, deadline));
         if (lockstep_clock::now() < answered) {
-            ec = errc::unknown_outcome;
+            ec = failure;
             return {};
         }
         return reply::integer(1);
@@ -69,6 +69,7 @@ struct timed_server {
     }
 
     std::map<std::string, milliseconds> delays;
+    errc failure = errc::unknown_outcome; // if the delay is too long
     bool hears_stops = true;
     bool has_sentinels = false;
     bool has_new_master = false;
@@ -266,6 +267,19 @@ TEST_F(RenewalRounds, each_removal_that_ends_a_batch_makes_the_next_one_more_pat
         const auto before = elapsed_ms();
         remove(a);
         EXPECT_EQ(elapsed_ms() - before, waits);
+    }
+}
+
+// Otherwise each unlock would soon wait a second for a login to a server that hangs.
+TEST_F(RenewalRounds, a_batch_that_was_never_sent_does_not_make_the_next_removal_more_patient) {
+    server.delays["a"] = hangs;
+    server.failure = errc::unreachable;
+    for (int i = 0; i < 3; ++i) {
+        auto& a = add("a");
+        run_until(milliseconds{elapsed_ms()} + 10s);
+        const auto before = elapsed_ms();
+        remove(a);
+        EXPECT_EQ(elapsed_ms() - before, 50);
     }
 }
 

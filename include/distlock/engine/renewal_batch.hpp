@@ -47,6 +47,7 @@ public:
     struct result {
         std::uint64_t confirmed = 0;
         std::uint64_t missed = 0;
+        bool is_answer_missing = false; ///< to a renewal that may have been sent
     };
 
     explicit renewal_batch(Conn& conn) noexcept
@@ -232,6 +233,7 @@ private:
         each.of->held_others_up = !exchange<Conn>::has_one_server && now - asked_at_ >= worth_noticing;
         each.of->lease.failed(why, now, stream_);
         ++result_.missed;
+        result_.is_answer_missing = result_.is_answer_missing || why != errc::unreachable;
     }
 
     struct ballot_for_one {
