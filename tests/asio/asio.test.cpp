@@ -1103,6 +1103,26 @@ TEST_F(asio_test, EndsAContextWithManyPoolsAsSoonAsWithOne) {
     expect_no_keys();
 }
 
+TEST_F(asio_test, EndsAContextWhoseWaiterIsBlockedAtAServerThatStandsStill) {
+    ask({"SET", "k", "somebody's"});
+    std::optional<asio::io_context> other{std::in_place};
+    const auto held_by_the_handler = std::make_shared<int>();
+    {
+        asio_pool its{*other, server().url_unix()};
+        const auto waiter = std::make_shared<asio_lock>(its, "k");
+        waiter->async_lock([waiter, held_by_the_handler](std::error_code) { ADD_FAILURE() << "the handler was run"; });
+        ASSERT_TRUE(test::eventually([&] {
+            other->run_for(10ms);
+            return info("blocked_clients") == 1;
+        }));
+    }
+    suspend_server();
+    other.reset();
+    EXPECT_EQ(held_by_the_handler.use_count(), 1);
+    server().resume();
+    EXPECT_TRUE(test::eventually([&] { return info("blocked_clients") == 0; }));
+}
+
 TEST_F(asio_test, SeesThatAKeyWasDeleted) {
     run([&]() -> task {
         asio_lock holder{redis, "k"};
