@@ -1121,6 +1121,7 @@ TEST_F(asio_test, EndsAContextWhoseWaiterIsBlockedAtAServerThatStandsStill) {
     EXPECT_EQ(held_by_the_handler.use_count(), 1);
     server().resume();
     EXPECT_TRUE(test::eventually([&] { return info("blocked_clients") == 0; }));
+    ask({"FLUSHALL"});
 }
 
 TEST_F(asio_test, SeesThatAKeyWasDeleted) {
