@@ -165,8 +165,8 @@ void supervision::end_all() {
     while (has_children()) {
         const auto now = lease_clock::now();
         if (now >= kill_at) {
-            // Again and again: some may have been forked meanwhile. An inner with_lock gets the time to release its lock.
-            signal_descendants({SIGKILL}, now < std::max(begun, kill_at) + 2s);
+            // Again and again: some may have been forked meanwhile.
+            signal_descendants({SIGKILL}, now < std::max(begun, kill_at) + time_to_release);
         }
         if (now >= give_up_at) { // it may belong to another user, after sudo
             complain(chosen_, "a process of the command cannot be killed, and goes on WITHOUT THE LOCK");

@@ -85,8 +85,9 @@ int supervisor::wait() {
     if (WIFEXITED(status)) {
         return WEXITSTATUS(status);
     }
+    const auto spared_until = distlock::lease_clock::now() + time_to_release;
     while (has_children()) {
-        signal_descendants({SIGKILL});
+        signal_descendants({SIGKILL}, distlock::lease_clock::now() < spared_until);
         usleep(10'000);
     }
     was_killed_ = true;

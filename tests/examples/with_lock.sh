@@ -323,6 +323,15 @@ nested)
     gone "$(<"$folder/child")" || fail 'the step goes on'
     lock_is_free || fail 'the inner lock is still taken'
 
+    # The same if the outer one's second process is killed.
+    rm "$folder/alive"
+    start outer -- sh -c 'echo $PPID >"$0"; "$@"; :' "$folder/second" "$with_lock" --ttl 1h job -- "${stubborn[@]}"
+    eventually there alive
+    kill -KILL "$(<"$folder/second")"
+    ends 'a script whose supervisor is killed' 125
+    gone "$(<"$folder/child")" || fail 'the step goes on without a supervisor'
+    lock_is_free || fail 'the inner lock is still taken after the outer supervisor was killed'
+
     # The same if it runs from another file, as after an update.
     rm "$folder/alive"
     cp "$with_lock" "$folder/with_lock"
