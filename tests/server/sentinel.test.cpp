@@ -234,6 +234,22 @@ TEST(Sentinel, one_that_has_missed_a_failover_does_not_lead_a_connection_back_to
     EXPECT_TRUE(lock.extend());
 }
 
+TEST(Sentinel, a_stale_one_does_not_keep_a_connection_at_a_master_without_replicas) {
+    const redis_server master;
+    const redis_server replica{{.args = {"--replicaof", "127.0.0.1", std::to_string(master.port())}}};
+    ASSERT_TRUE(eventually([&] { return master.connect_admin().command({"WAIT", "1", "100"}).is_integer(1); }));
+    for (const bool refuses_writes : {false, true}) {
+        const redis_server old{{.args = {"--min-replicas-to-write", refuses_writes ? "1" : "0"}}};
+        const stub_server stale = naming(old.port());
+        const stub_server fresh = naming(master.port());
+        sentinel_connection redis{{stale.url_tcp(), fresh.url_tcp()}, "mymaster"};
+        redis_lock lock{redis, "k", {.replicas = refuses_writes ? 0 : 1}};
+        std::error_code ec;
+        EXPECT_TRUE(lock.try_lock_for(10s, ec)) << lock.last_error();
+        EXPECT_EQ(lock.release(ec), release_outcome::released);
+    }
+}
+
 TEST(Sentinel, a_stale_one_that_names_a_master_that_hangs_leaves_time_for_the_others) {
     redis_server old;
     const redis_server master;

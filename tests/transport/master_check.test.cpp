@@ -70,6 +70,32 @@ TEST_F(MasterCheck, gets_a_second_opinion_if_a_sentinel_has_seen_fewer_failovers
     EXPECT_TRUE(has_moved) << "all of them may have been set up anew";
 }
 
+TEST_F(MasterCheck, asks_another_sentinel_once_if_the_master_has_no_replicas) {
+    check.suspect();
+    EXPECT_EQ(after(499ms), "");
+    EXPECT_EQ(after(1ms), "ask others and wait;");
+    EXPECT_EQ(after(500ms), "ask and wait;");
+    EXPECT_FALSE(has_moved);
+    answer_of_others = search_result{endpoint{.port = 1}};
+    check.suspect();
+    EXPECT_EQ(after(500ms), "ask others and wait;");
+    EXPECT_TRUE(has_moved);
+}
+
+TEST_F(MasterCheck, leaves_a_master_without_replicas_for_an_older_one_only_if_five_answers_agree) {
+    answer.epoch = 5;
+    after(500ms);
+    answer_of_others = search_result{endpoint{.port = 1}};
+    answer_of_others.epoch = 4;
+    check.suspect();
+    std::string five_times;
+    for (int i = 0; i < 5; ++i) {
+        five_times += "ask others and wait;";
+    }
+    EXPECT_EQ(after(500ms), five_times);
+    EXPECT_TRUE(has_moved);
+}
+
 TEST_F(MasterCheck, needs_no_second_opinion_if_the_epoch_is_the_same_or_unknown) {
     answer.epoch = 5;
     after(500ms);

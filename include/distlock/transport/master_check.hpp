@@ -39,11 +39,18 @@ public:
             left_for_ = {};
         }
         pending_ = nullptr;
-        asks_others_ = false;
+        others_to_ask_ = 0;
         no_waiting_until_ = {};
         used_at_ = searched_at;
         doubt_until_ = {};
         check_at_ = searched_at + interval;
+    }
+
+    /// Called when the master has no replicas. It may have been replaced, and the sentinel that names it may be cut off together with it. So the
+    /// next check begins with another one. That one may be the one that is out of date, so several have to agree before an older answer counts.
+    void suspect() noexcept {
+        constexpr int usual_most = 5; // sentinels in a set
+        others_to_ask_ = others_to_ask_ > 0 ? others_to_ask_ : usual_most;
     }
 
     /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile.
@@ -92,13 +99,13 @@ private:
         }
         const auto which = logins_;
         const auto begun_at = begun_at_; // another thread may begin a check meanwhile
-        const bool asks_others_now = asks_others_;
+        const int to_ask = others_to_ask_;
         search_result found;
         {
             const unlocked meanwhile{guard};
             std::string why;
             bool is_refused = false;
-            found = check(asks_others_now, waits ? until : now, why, is_refused);
+            found = check(to_ask > 0, waits ? until : now, why, is_refused);
         }
         if (which != logins_) {
             return false;
@@ -113,7 +120,7 @@ private:
         if (begun_at + longest >= doubt_until_) { // it began after the pause
             doubt_until_ = {};
         }
-        asks_others_ = false;
+        others_to_ask_ = 0;
         if (!found.master) {
             return false;
         }
@@ -124,8 +131,8 @@ private:
         }
         // The sentinel may be out of date if it has seen fewer failovers, or if we have left the master for this server before, and came back.
         const bool is_doubtful = (found.epoch && found.epoch < epoch_) || is_same(*found.master, left_for_);
-        if (is_doubtful && !asks_others_now) {
-            asks_others_ = true;
+        if (is_doubtful && to_ask != 1) {
+            others_to_ask_ = std::max(to_ask - 1, 1);
             check_at_ = now;
             return false;
         }
@@ -140,7 +147,7 @@ private:
     endpoint master_; // a copy, because the thread that connects changes the session without the mutex
     std::optional<std::uint64_t> epoch_; // of the latest answer that has named it
     endpoint left_for_;                  // the other master that a check has found last
-    bool asks_others_ = false; // the next check begins with another sentinel than the one that has answered last
+    int others_to_ask_ = 0; // at most this many checks begin with another sentinel than the one that has answered last
     std::uint64_t logins_ = 0;
     time_point check_at_{};   // when to ask again, or to look for the answer
     session::finder pending_; // the sentinels have been asked, and have not answered yet
