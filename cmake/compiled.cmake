@@ -4,12 +4,17 @@
 # either in this build or in a project that uses the installed package. They link hiredis and OpenSSL only if those were
 # found, so that other users of the package don't need them.
 set(distlock_libhiredis $<TARGET_NAME_IF_EXISTS:distlock::libhiredis>)
+# Without hiredis, linking one of them is an error. CMake's message only names the missing target, so that name has the advice.
+set(distlock_advice "")
+if(NOT TARGET distlock::libhiredis)
+    set(distlock_advice $<BUILD_INTERFACE:distlock::hiredis_was_not_found__on_Debian_install_libhiredis-dev>)
+endif()
 
 # distlock::compiled is <distlock/compiled.hpp>, which shortens the compile time of C++20 programs.
 add_library(distlock_compiled STATIC EXCLUDE_FROM_ALL ${distlock_include}/distlock/compiled.cpp)
 add_library(distlock::compiled ALIAS distlock_compiled)
 set_target_properties(distlock_compiled PROPERTIES POSITION_INDEPENDENT_CODE ON)
-target_link_libraries(distlock_compiled PUBLIC distlock::distlock ${distlock_libhiredis})
+target_link_libraries(distlock_compiled PUBLIC distlock::distlock ${distlock_libhiredis} INTERFACE ${distlock_advice})
 
 if(TARGET distlock::mutex) # installed as a library
     return()
@@ -28,5 +33,6 @@ target_compile_features(distlock_mutex INTERFACE cxx_std_11)
 # The options of a source file come last, behind any -std= of the project.
 set_property(SOURCE ${distlock_include}/distlock/mutex.cpp APPEND PROPERTY COMPILE_OPTIONS ${CMAKE_CXX20_STANDARD_COMPILE_OPTION})
 target_include_directories(distlock_mutex PUBLIC $<BUILD_INTERFACE:${distlock_include}>)
-target_link_libraries(distlock_mutex PRIVATE distlock::distlock ${distlock_libhiredis} $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>)
+target_link_libraries(distlock_mutex PRIVATE distlock::distlock ${distlock_libhiredis} $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>
+                                     INTERFACE ${distlock_advice})
 target_compile_definitions(distlock_mutex PRIVATE $<$<TARGET_EXISTS:OpenSSL::SSL>:DISTLOCK_WITH_OPENSSL>)

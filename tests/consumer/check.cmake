@@ -78,6 +78,7 @@ if(WAY STREQUAL "missing_packages")
     execute_process(COMMAND ${configure} -D DISTLOCK_SOURCE_DIR=${ROOT} -D CMAKE_DISABLE_FIND_PACKAGE_hiredis=ON -B ${SCRATCH}/without_hiredis
                     OUTPUT_QUIET ERROR_VARIABLE errors)
     expect("hiredis_was_not_found__on_Debian_install_libhiredis-dev" "${errors}")
+    expect("link interface of target .distlock_mutex" "${errors}")
     return()
 endif()
 
