@@ -293,6 +293,19 @@ TEST_F(RenewalRounds, a_warning_waits_for_an_answer_that_takes_as_long_as_usual)
     EXPECT_EQ(owner.notes.back(), "endangered at 20150");
 }
 
+// That one may have had to reconnect.
+TEST_F(RenewalRoundsToOneServer, one_slow_answer_does_not_delay_a_warning) {
+    server.delays["a"] = 150ms;
+    add("a", {.ttl = 6s, .danger_zone = 3500ms, .observe = &owner});
+    run_until(3s);
+    server.delays["a"] = 400ms;
+    run_until(5s);
+    ASSERT_EQ(owner.notes.back(), "renewed at 4400");
+    server.delays["a"] = hangs;
+    run_until(7s);
+    EXPECT_EQ(owner.notes.back(), "endangered at 6438");
+}
+
 TEST_F(RenewalRoundsToOneServer, a_stream_of_warnings_does_not_end_every_batch) {
     server.delays["a"] = 300ms;
     add("a");
