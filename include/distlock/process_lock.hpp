@@ -59,7 +59,8 @@ struct pass_options {
 /// A running thread may take the free lock before a thread that has waited for less than 2 ms. Otherwise it is first come, first
 /// served. Every thread that gets the lock has at least half of the lease left (see pass_options::need); if less is left, the lease is
 /// released and the thread acquires a new one. With a fencing number or a min_hold, each thread acquires a lease of its own. A
-/// max_hold counts for all threads that pass one lease on, so keep pass_options::longest_run far below it.
+/// max_hold counts for all threads that pass one lease on, so keep pass_options::longest_run far below it. When it is over,
+/// other processes get the lock, but the threads that share this object still wait until its owner unlocks it.
 ///
 /// Any thread may call any member. The thread that locked the lock owns it: only that thread can unlock it, and it must do so before it
 /// ends, as with a std::mutex. Use the wrapped lock only through this object; the same goes for its connection, unless all threads can
