@@ -137,7 +137,7 @@ TEST_F(QuestionQueueOfASet, the_next_master_hears_of_the_latest_releases_too) {
     const auto old = release();
     send();
     EXPECT_TRUE(hear(reply::integer(1)));
-    set_clock::time += 4s;
+    set_clock::time += 59s;
     const auto late = release();
     const auto octets = send();
     EXPECT_TRUE(hear(reply::integer(0)));
@@ -360,7 +360,7 @@ TEST_F(QuestionQueue, a_question_that_is_used_again_keeps_nothing_of_its_last_co
     EXPECT_EQ(asked->stream, 0U);
 }
 
-TEST_F(QuestionQueueOfASet, only_releases_are_kept_and_for_five_seconds_from_their_reply) {
+TEST_F(QuestionQueueOfASet, only_releases_are_kept_and_for_a_minute_from_their_reply) {
     const auto asked = ask({"PING"});
     const auto given_back = release();
     send();
@@ -369,7 +369,7 @@ TEST_F(QuestionQueueOfASet, only_releases_are_kept_and_for_five_seconds_from_the
     hear(reply::integer(1));
     EXPECT_TRUE(asked->is_free());
     EXPECT_FALSE(given_back->is_sent()) << "to the next master";
-    set_clock::time += 5s;
+    set_clock::time += 1min;
     ping();
     EXPECT_FALSE(given_back->is_free());
     set_clock::time += 1ns;
@@ -383,7 +383,7 @@ TEST_F(QuestionQueueOfASet, forgets_no_release_until_there_is_a_master_again) {
     hear(reply::integer(1));
     break_stream();
     EXPECT_TRUE(all.has_any_before({}));
-    set_clock::time += 1min;
+    set_clock::time += 2min;
     all.note_login(false, false);
     EXPECT_FALSE(given_back->is_free());
     ping();
@@ -395,10 +395,26 @@ TEST_F(QuestionQueueOfASet, keeps_a_release_for_as_long_as_the_master_is_silent)
     ask({"PING"});
     send();
     hear(reply::integer(1), false);
-    set_clock::time += 1min;
-    hear(reply::status("PONG")); // it has been there for a minute
+    set_clock::time += 2min;
+    hear(reply::status("PONG")); // it has been there all that time
     ask({"PING"});
     EXPECT_FALSE(given_back->is_free());
+}
+
+TEST_F(QuestionQueueOfASet, keeps_only_1000_releases_for_more_than_five_seconds) {
+    std::vector<handle> releases;
+    for (int i = 0; i < 1001; ++i) {
+        releases.push_back(ask({"DEL"}, true));
+        send();
+        hear(reply::integer(1));
+    }
+    set_clock::time += 5s;
+    ping();
+    EXPECT_FALSE(releases[0]->is_free());
+    set_clock::time += 1ns;
+    ping();
+    EXPECT_TRUE(releases[0]->is_free());
+    EXPECT_FALSE(releases[1]->is_free());
 }
 
 TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {

@@ -245,12 +245,18 @@ private:
         which->was_freed.store(true, std::memory_order_release);
     }
 
-    /// Forgets releases that every server has heard of by now: replicas, and the sentinels' choice of the next master, are seconds behind at most.
+    /// Forgets releases that every server has heard of by now. Replicas are seconds behind at most, as a rule. But a master that is cut off from
+    /// them goes on answering until the sentinels replace it: for 30 s by default (down-after-milliseconds in sentinel.conf).
     /// Only the time until `alive_at` counts, when the master was still working: the sentinels may take minutes to replace one that has failed.
     void forget_releases(time_point alive_at) noexcept {
-        constexpr std::chrono::seconds longest_lag{5};
+        constexpr std::chrono::seconds usual_lag{5};
+        constexpr std::chrono::minutes longest_lag{1};
         constexpr std::size_t most = 10'000; // about 12 MB, which every command has to wait behind after a failover
-        while (!kept_.empty() && (alive_at - kept_.first()->asked_at > longest_lag || kept_count_ > most)) {
+        while (!kept_.empty()) {
+            const auto age = alive_at - kept_.first()->asked_at;
+            if (age <= longest_lag && kept_count_ <= (age <= usual_lag ? most : most / 10)) {
+                break;
+            }
             --kept_count_;
             settle(kept_.take_first(), {}, nullptr);
         }
