@@ -115,8 +115,6 @@ public:
         } else if (answer = finish_over(over, second, deadline, ec); !ec && first->stream != second->stream) {
             ec = errc::unknown_outcome;
             reason_ = "the connection broke between the two commands";
-        } else if (answer.is_integer(0)) {
-            common().suspect_master();
         }
         if (extra) {
             if (ec || !changed.is_integer(1)) { // it may lead to another server than the shared one does
@@ -126,6 +124,8 @@ public:
         }
         return changed;
     }
+    /// Has the next check of the master ask another sentinel.
+    void doubt_master() { common().doubt_master(); }
 
     // ---- to send now, and read the reply later
 

@@ -46,7 +46,7 @@ public:
         check_at_ = searched_at + interval;
     }
 
-    /// Called when the master has no replicas. It may have been replaced, and the sentinel that names it may be cut off together with it. So the
+    /// Called when the master lacks replicas. It may have been replaced, and the sentinel that names it may be cut off together with it. So the
     /// next check begins with another one. That one may be the one that is out of date, so several have to agree before an older answer counts.
     void suspect() noexcept {
         constexpr int usual_most = 5; // sentinels in a set
