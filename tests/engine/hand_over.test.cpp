@@ -107,6 +107,29 @@ TEST_F(HandOver, with_an_extension_unanswered_detach_fails_and_the_lease_stays) 
     EXPECT_EQ(lock->release(), release_outcome::released);
 }
 
+// The next owner has the same token, so the script would pass its check.
+TEST_F(HandOver, with_a_script_unanswered_detach_fails_until_the_next_lease) {
+    const auto eval = [&]() -> auto& { return redis.expect_any("EVAL"); };
+    for (const bool has_proxy : {false, true}) {
+        acquire();
+        if (has_proxy) {
+            eval().answers(reply::error("upstream failure"));
+        } else {
+            eval().fails(errc::unknown_outcome);
+        }
+        lock->eval_if_held("return 1", {}, {}, ec);
+        EXPECT_EQ(lock->detach(ec), "");
+        EXPECT_EQ(ec, errc::unknown_outcome);
+        EXPECT_NE(lock->last_error().find("script"), std::string::npos) << lock->last_error();
+        redis.expect(del(same_as(token))).answers(yes());
+        EXPECT_EQ(lock->release(ec), release_outcome::released);
+    }
+    acquire();
+    eval().fails(errc::unreachable);
+    lock->eval_if_held("return 1", {}, {}, ec);
+    EXPECT_EQ(lock->detach(), token) << "that one was never sent";
+}
+
 TEST_F(HandOver, nonsense_in_answer_to_an_extension_is_no_answer_either) {
     acquire();
     redis.expect(extend_to("10000", same_as(token))).answers(reply::status("PONG"));

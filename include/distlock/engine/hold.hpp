@@ -48,6 +48,7 @@ public:
         granted_at_ = now;
         valid_until_ = validity(sent, ttl);
         shortest_pending_ = milliseconds::max();
+        script_pending_ = false;
         longest_ttl_ = ttl;
         is_unanswered_ = false;
         loss_ = loss_reason::none;
@@ -101,6 +102,10 @@ public:
     bool extension_pending() const noexcept { return shortest_pending_ != milliseconds::max(); }
     /// The longest ttl for which a confirmed extension counts; see extension_unknown().
     milliseconds longest_promise() const noexcept { return shortest_pending_; }
+
+    /// There was no reply to a guarded script. It may still run, for as long as the key has this hold's token.
+    void script_unknown() noexcept { script_pending_ = true; }
+    bool script_pending() const noexcept { return script_pending_; }
 
     /// Ends the hold without a loss.
     void end() noexcept { active_ = false; }
@@ -157,6 +162,7 @@ private:
     milliseconds shortest_pending_ = milliseconds::max();
     std::uint64_t pending_on_ = 0; // the stream of all unanswered extensions; 0 if it is unknown, or there are several
     milliseconds longest_ttl_{0};
+    bool script_pending_ = false;
     // Atomic, because the owner may read them while a watchdog renews the lease, or while the owner's event loop releases it.
     std::atomic<bool> active_{false};
     std::atomic<time_point> valid_until_{time_point{}};
