@@ -74,6 +74,7 @@ TEST_F(Borrower, the_release_of_an_attempt_that_has_timed_out_follows_it_over_th
     lock.entrust(release, {}, ec);
     EXPECT_TRUE(there.has_heard({"DEL", "k"}));
     EXPECT_EQ(there.streams, 1);
+    EXPECT_GT(there.discarded, 0U) << "if neither has arrived, neither should";
 
     there.connecting = stream::progress::connected;
     there.answer = [](const argv&) { return ":1\r\n"; };

@@ -88,6 +88,35 @@ TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_
     }
 }
 
+// After an outage of the network, TCP would deliver the attempt, and might then reset the connection before the undo.
+TEST_F(Conversation, discards_an_unanswered_attempt_and_its_undo_but_no_other_release) {
+    const auto discarded_of = [&](std::initializer_list<std::string_view> names) {
+        start_over();
+        open();
+        there.is_silent = true;
+        for (const auto name : names) {
+            ask({name}, name == "DEL" || name == "UND")->is_undo = name == "UND";
+        }
+        with->drop(talk::any_stream);
+        return there.discarded;
+    };
+    constexpr auto each = std::string_view{"*1\r\n$3\r\nSET\r\n"}.size();
+    EXPECT_EQ(discarded_of({"SET"}), each);
+    EXPECT_EQ(discarded_of({"GET", "SET", "GET", "UND"}), 3 * each);
+    EXPECT_EQ(discarded_of({"GET"}), 0U);
+    EXPECT_EQ(discarded_of({"SET", "DEL"}), 0U);
+    EXPECT_EQ(discarded_of({"DEL", "SET"}), 0U);
+    EXPECT_EQ(discarded_of({"UND", "SET"}), 0U) << "its attempt has gone over an earlier connection";
+}
+
+TEST_F(Conversation, discards_an_unanswered_attempt_when_it_is_destroyed) {
+    open();
+    there.is_silent = true;
+    ask({"SET"});
+    with.reset();
+    EXPECT_GT(there.discarded, 0U);
+}
+
 TEST_F(Conversation, is_not_ready_for_a_quorum_until_a_refused_release_is_carried_out) {
     open();
     there.answer = [](const argv&) { return "-LOADING not yet\r\n"; };

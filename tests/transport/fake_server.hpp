@@ -105,6 +105,7 @@ struct fake_server {
     int connects = 0;
     int receives = 0;
     int interrupts = 0;
+    std::size_t discarded = 0; // octets
     int closes = 0;
     std::size_t watched = 0; // number of streams in the last wait_any()
 
@@ -161,6 +162,7 @@ public:
         return progress::connected;
     }
     void interrupt() noexcept override { ++to_.interrupts; }
+    void discard_undelivered(std::size_t count) noexcept override { to_.discarded += count; }
     void close() noexcept override {
         ++to_.closes;
         sent_.clear();

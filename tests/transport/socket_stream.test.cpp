@@ -7,7 +7,9 @@
 #include <gtest/gtest.h>
 
 #include <array>
+#include <cerrno>
 #include <chrono>
+#include <cstddef>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -25,6 +27,28 @@ protected:
         const endpoint to = parse_url("redis://127.0.0.1:" + std::to_string(port_of(door)));
         EXPECT_EQ(near.connect(to, lease_clock::now() + patience, why), stream::progress::connected) << why;
         EXPECT_TRUE(eventually([&] { return static_cast<bool>(far = accept_from(door)); }));
+    }
+
+    /// Sends until the network takes no more. Returns how many octets that were.
+    std::size_t fill() {
+        int error = 0;
+        std::size_t sent = 0;
+        for (const std::string some(65'536, 'x'); error == 0;) {
+            sent += near.send(some, {}, error);
+        }
+        return sent;
+    }
+    std::size_t close_and_count_what_arrives(int& error) {
+        near.interrupt();
+        near.close();
+        auto it = detail::socket::borrowed(far.get());
+        const auto limit = lease_clock::now() + patience;
+        std::array<char, 4096> buffer{};
+        std::size_t received = 0;
+        while (const auto count = it.receive(buffer, limit, error)) {
+            received += count;
+        }
+        return received;
     }
 
     detail::socket_stream near;
@@ -58,6 +82,22 @@ TEST_F(SocketStream, what_had_come_before_an_interrupt_can_be_received) {
     EXPECT_EQ(near.receive(buffer, limit, error), 5U);
     EXPECT_EQ(near.receive(buffer, limit, error), 0U);
     EXPECT_LT(lease_clock::now(), limit);
+}
+
+TEST_F(SocketStream, can_discard_what_has_not_arrived) {
+    const auto sent = fill();
+    near.discard_undelivered(100);
+    int error = 0;
+    EXPECT_LT(close_and_count_what_arrives(error), sent);
+    EXPECT_EQ(error, ECONNRESET);
+}
+
+TEST_F(SocketStream, discards_nothing_if_fewer_octets_are_undelivered) {
+    const auto sent = fill();
+    near.discard_undelivered(sent + 1);
+    int error = 0;
+    EXPECT_EQ(close_and_count_what_arrives(error), sent);
+    EXPECT_EQ(error, 0);
 }
 
 // A static one would be destroyed before the atexit() handlers that were registered earlier, and those may make connections.

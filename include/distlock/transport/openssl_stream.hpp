@@ -98,6 +98,7 @@ public:
         plain_->close();
     }
     void interrupt() noexcept override { plain_->interrupt(); }
+    void discard_undelivered(std::size_t count) noexcept override { plain_->discard_undelivered(count); }
 
     std::size_t send(std::string_view octets, time_point until, int& error) override {
         std::size_t sent = 0;

@@ -166,6 +166,19 @@ public:
 
     // ---- errors
 
+    /// Returns how many octets were sent from the oldest unanswered attempt on, if they had better never arrive: the attempt might get through
+    /// without its undo. Returns 0 if there is no attempt, or a release that is needed anyway.
+    std::size_t needless_octets() const noexcept {
+        std::size_t count = 0;
+        for (const auto* each = asked_.first(); each != nullptr; each = each->next.get()) {
+            if (each->is_release && !(each->is_undo && count > 0)) {
+                return 0;
+            }
+            count += count > 0 || each->takes_a_lock ? each->sent_size : 0;
+        }
+        return count;
+    }
+
     /// Called when the connection has broken. Returns true if the server may still carry out some of what was sent.
     bool lose_stream(std::error_code ec, const words& why) noexcept {
         for (auto rest = out_.size() - gone_; !asked_.empty() && rest >= asked_.last()->sent_size;) {

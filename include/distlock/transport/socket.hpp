@@ -5,6 +5,7 @@
 #include "distlock/detail/system.hpp"
 
 #include <poll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/time.h>
@@ -83,6 +84,14 @@ public:
     }
     /// As in stream. (shutdown(2) wakes a thread that waits for the socket, which close(2) does not.)
     void interrupt() const noexcept { ::shutdown(fd_, SHUT_RDWR); }
+    /// As in stream. On Linux, TIOCOUTQ counts the octets that are not acknowledged (SIOCOUTQ in tcp(7)), and with a linger time of 0 close(2)
+    /// resets the connection.
+    void discard_undelivered(std::size_t count) const noexcept {
+        if (int left = 0; ::ioctl(fd_, TIOCOUTQ, &left) == 0 && std::cmp_greater_equal(left, count)) {
+            const linger not_at_all{.l_onoff = 1, .l_linger = 0};
+            ::setsockopt(fd_, SOL_SOCKET, SO_LINGER, &not_at_all, sizeof not_at_all);
+        }
+    }
 
     /// Sends all of `octets`. Returns how many were sent; if these are fewer, sets `error` (ETIMEDOUT at the deadline).
     std::size_t send(std::string_view octets, time_point deadline, int& error) noexcept {

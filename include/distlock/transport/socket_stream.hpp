@@ -45,6 +45,7 @@ public:
         connector_.give_up();
     }
     void interrupt() noexcept override { socket_.interrupt(); }
+    void discard_undelivered(std::size_t count) noexcept override { socket_.discard_undelivered(count); }
     std::size_t send(std::string_view octets, time_point until, int& error) override {
         return socket_.send(octets, until, error);
     }
