@@ -50,7 +50,8 @@ struct reader : distlock::read_write_lock<Conn> {
 void warn_of_nesting(const options& chosen) {
     const char* const around = std::getenv("DISTLOCK_KEY");
     if (around != nullptr && around == chosen.key && chosen.wait != 0ms && !chosen.shared && chosen.permits == 0) {
-        complain(chosen, "this command is run by a with_lock with the same key: on one server neither would end");
+        complain(chosen,
+                 "this command is run by a with_lock with the same key: if they use one database, neither would end");
     }
 }
 

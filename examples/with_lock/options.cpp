@@ -103,7 +103,8 @@ command_line parse(int argc, char** argv) {
         app.add_option(
                "--url", chosen.url,
                "The server: redis://user:password@host:port/db, rediss:// for\nTLS, or unix:///path?db=n. "
-               "Everybody can read a command line:\npasswords belong in the environment (redis://127.0.0.1:6379)")
+               "Everybody can read a command line:\npasswords belong in the environment (redis://127.0.0.1:6379).\n"
+               "Sentinel and Redis Cluster are not supported")
             ->envname("DISTLOCK_URL")
             ->type_name("URL");
     auto* const wait = duration_option::add(
@@ -124,7 +125,7 @@ command_line parse(int argc, char** argv) {
     duration_option::add(
         app, "--min-hold", chosen.min_hold, 0ms, 24h,
         "How long the lock stays taken at least, up to the ttl: so that a\nshort cron job does not run "
-        "again on a machine whose clock is late.\nAlso if a signal keeps the command from running");
+        "again on a machine whose clock is late.\nAlso if the command is not found, or a signal keeps it from running");
     app.add_flag("--fair")->description(
         "Does nothing: commands that wait are served in order anyway.\nNow and then a newcomer may get in before them");
     auto* const shared = app.add_flag(
