@@ -14,6 +14,13 @@
 #include <sys/random.h>
 #include <sys/socket.h>
 
+// Not <sys/ioctl.h>, whose macros CTRL, CMIN, CTIME and so on would clash with names in the user's program.
+#if defined(__linux__) && __has_include(<asm/ioctls.h>)
+#include <asm/ioctls.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+#endif
+
 /// Everything in which Linux, FreeBSD and macOS differ. Only Linux is tested. The rest follows the manuals of the other
 /// two.
 namespace distlock::detail::on_this_system {
@@ -38,6 +45,15 @@ inline constexpr int idle_before_probes = TCP_KEEPALIVE;
 #else
 inline constexpr int idle_before_probes = TCP_KEEPIDLE;
 #endif
+
+/// Returns how many octets the other end of a TCP connection has not acknowledged (SIOCOUTQ or TIOCOUTQ in tcp(7)); 0 if that is unknown.
+inline std::size_t unacknowledged([[maybe_unused]] int fd) noexcept {
+    int count = 0;
+#if defined(__linux__) && __has_include(<asm/ioctls.h>)
+    ::syscall(SYS_ioctl, fd, TIOCOUTQ, &count);
+#endif
+    return static_cast<std::size_t>(count);
+}
 
 inline timespec in_timespec(std::chrono::nanoseconds time) noexcept {
     const auto whole = std::chrono::floor<std::chrono::seconds>(time);

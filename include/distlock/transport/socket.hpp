@@ -5,7 +5,6 @@
 #include "distlock/detail/system.hpp"
 
 #include <poll.h>
-#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/time.h>
@@ -84,10 +83,9 @@ public:
     }
     /// As in stream. (shutdown(2) wakes a thread that waits for the socket, which close(2) does not.)
     void interrupt() const noexcept { ::shutdown(fd_, SHUT_RDWR); }
-    /// As in stream. On Linux, TIOCOUTQ counts the octets that are not acknowledged (SIOCOUTQ in tcp(7)), and with a linger time of 0 close(2)
-    /// resets the connection.
+    /// As in stream. With a linger time of 0, close(2) resets the connection.
     void discard_undelivered(std::size_t count) const noexcept {
-        if (int left = 0; ::ioctl(fd_, TIOCOUTQ, &left) == 0 && std::cmp_greater_equal(left, count)) {
+        if (on_this_system::unacknowledged(fd_) >= count) {
             const linger not_at_all{.l_onoff = 1, .l_linger = 0};
             ::setsockopt(fd_, SOL_SOCKET, SO_LINGER, &not_at_all, sizeof not_at_all);
         }
