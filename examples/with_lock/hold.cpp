@@ -137,6 +137,36 @@ void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_
     complain(chosen, "an earlier attempt was not answered: the lock may stay taken until its ttl is over");
 }
 
+/// Calls `use` with a lock of the chosen kind.
+template <class Use>
+auto with_lock_of_kind(distlock::pool<>& redis, const options& chosen, distlock::lock_options wanted, Use use) {
+    wanted.fenced = chosen.permits == 0;
+    return chosen.shared        ? use(reader<distlock::pool<>>{redis, chosen.key, wanted})
+           : chosen.permits > 0 ? use(distlock::semaphore{redis, chosen.key, chosen.permits, wanted})
+                                : use(distlock::redis_lock{redis, chosen.key, wanted});
+}
+
+/// Releases a lease that no lock object holds. The supervisor calls this when the process that had the lock was killed.
+void release_token(const options& chosen, const char* token, distlock::lease_clock::duration held) {
+    // adopt() counts it from now.
+    const auto min_hold = std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held));
+    auto redis = connections_for(chosen);
+    with_lock_of_kind(redis, chosen, {.ttl = chosen.ttl, .min_hold = min_hold}, [&](auto lock) {
+        bool is_ours = false;
+        const auto adopt_and_release = [&] {
+            std::error_code ec;
+            is_ours = is_ours || lock.adopt(token, ec);
+            if (is_ours) {
+                lock.release(ec);
+            }
+            return !ec;
+        };
+        if (!keep_trying(distlock::lease_clock::now() + chosen.ttl, adopt_and_release)) {
+            report(distlock::release_outcome::unknown, lock, chosen);
+        }
+    });
+}
+
 template <class Lock>
 int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervisor& command,
              const signal_relay& signals) {
@@ -170,7 +200,8 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         news.fence = chosen.permits == 0 ? lock.fence() : 0;
         command.tell(news);
     } while (!command.ends_within(pause()));
-    if (command.has_given_up()) {
+    const auto last = command.read_last_word();
+    if (last == last_word::gave_up) {
         const auto without_trouble = lock.last_error();
         release(lock, signals); // now, because the supervisor may not end for as long as stderr blocks
         const int code = command.wait();
@@ -180,6 +211,13 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         return code;
     }
     const int code = command.wait();
+    if (last == last_word::not_run && chosen.min_hold > 0ms) { // another machine may be able to run it
+        std::error_code ec;
+        if (const auto token = lock.detach(ec); !token.empty()) {
+            release_token(chosen, token.c_str(), chosen.min_hold);
+            return code;
+        }
+    }
     const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
     const auto outcome = release(lock, signals);
     if (!is_overdue) { // otherwise only the supervisor knows whether the command has ended in time
@@ -191,43 +229,13 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     return code;
 }
 
-/// Calls `use` with a lock of the chosen kind.
-template <class Use>
-auto with_lock_of_kind(distlock::pool<>& redis, const options& chosen, distlock::lock_options wanted, Use use) {
-    wanted.fenced = chosen.permits == 0;
-    return chosen.shared        ? use(reader<distlock::pool<>>{redis, chosen.key, wanted})
-           : chosen.permits > 0 ? use(distlock::semaphore{redis, chosen.key, chosen.permits, wanted})
-                                : use(distlock::redis_lock{redis, chosen.key, wanted});
-}
-
-/// Runs in the supervisor's process, when the one that had the lock was killed.
-void release_for_the_killed(const options& chosen, const char* token, distlock::lease_clock::duration held) {
-    // adopt() counts it from now.
-    const auto min_hold = std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held));
-    auto redis = connections_for(chosen);
-    with_lock_of_kind(redis, chosen, {.ttl = chosen.ttl, .min_hold = min_hold}, [&](auto lock) {
-        bool is_ours = false;
-        const auto adopt_and_release = [&] {
-            std::error_code ec;
-            is_ours = is_ours || lock.adopt(token, ec);
-            if (is_ours) {
-                lock.release(ec);
-            }
-            return !ec;
-        };
-        if (!keep_trying(distlock::lease_clock::now() + chosen.ttl, adopt_and_release)) {
-            report(distlock::release_outcome::unknown, lock, chosen);
-        }
-    });
-}
-
 } // namespace
 
 int hold(const options& chosen) {
     std::signal(SIGCHLD, SIG_DFL); // while it is ignored, waitpid() returns no exit codes
     reserve_standard_streams();
     auto redis = connections_for(chosen);
-    supervisor command{chosen, release_for_the_killed}; // before there are threads
+    supervisor command{chosen, release_token}; // before there are threads
     const signal_relay signals{command};
     distlock::watchdog watchdog{redis};
     const distlock::lock_options wanted{

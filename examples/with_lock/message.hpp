@@ -4,6 +4,8 @@
 #include <distlock/clock.hpp>
 #include <distlock/outcome.hpp>
 
+#include <sys/socket.h>
+
 #include <array>
 #include <cstdint>
 
@@ -24,5 +26,14 @@ struct message {
     /// Ends with a null. There is room for the longest owner label.
     std::array<char, 512> token{};
 };
+
+/// The one octet that may come back before the supervisor ends.
+enum class last_word : char {
+    none,
+    gave_up, ///< it has ended the command because the lock was lost, or nearly so
+    not_run, ///< the command could not be started, or a signal came first
+};
+
+inline void say(last_word word, int socket) { send(socket, &word, sizeof word, MSG_NOSIGNAL); }
 
 } // namespace with_lock

@@ -125,7 +125,7 @@ command_line parse(int argc, char** argv) {
     duration_option::add(
         app, "--min-hold", chosen.min_hold, 0ms, 24h,
         "How long the lock stays taken at least, up to the ttl: so that a\nshort cron job does not run "
-        "again on a machine whose clock is late.\nAlso if the command is not found, or a signal keeps it from running");
+        "again on a machine whose clock is late.\nIt does not count if the command could not be started");
     app.add_flag("--fair")->description(
         "Does nothing: commands that wait are served in order anyway.\nNow and then a newcomer may get in before them");
     auto* const shared = app.add_flag(

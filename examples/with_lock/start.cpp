@@ -2,6 +2,7 @@
 #include "start.hpp"
 
 #include "exit_code.hpp"
+#include "message.hpp"
 
 #include <sys/prctl.h>
 #include <unistd.h>
@@ -14,7 +15,7 @@
 
 namespace with_lock {
 
-pid_t start(std::vector<std::string> command, const lock_environment& lock, const sigset_t& blocked) {
+pid_t start(std::vector<std::string> command, const lock_environment& lock, const sigset_t& blocked, int socket) {
     setenv("DISTLOCK_KEY", lock.key.c_str(), 1);
     if (lock.fence > 0) {
         setenv("DISTLOCK_FENCE", std::to_string(lock.fence).c_str(), 1);
@@ -40,6 +41,7 @@ pid_t start(std::vector<std::string> command, const lock_environment& lock, cons
     execvp(arguments[0], arguments.data());
     const int why = errno;
     std::cerr << "with_lock: " + command[0] + ": " + std::generic_category().message(why) + '\n';
+    say(last_word::not_run, socket); // after the message: if that blocks, the supervisor still needs news of the lease
     _exit(why == ENOENT ? exit_code::not_found : exit_code::cannot_run);
 }
 

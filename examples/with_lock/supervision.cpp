@@ -44,6 +44,7 @@ int supervision::run() {
         return exit_code::trouble; // the parent did not get the lock, and ignores this code
     }
     if (const int signal = signal_before_start()) {
+        say(last_word::not_run, socket_);
         return exit_code::signalled + signal;
     }
     if (const auto* const reason = reason_to_end()) { // suspended at the wrong moment
@@ -51,7 +52,7 @@ int supervision::run() {
     }
     started_at_ = lease_clock::now();
     terminal_.remember();
-    command_ = start(chosen_.command, {.key = chosen_.key, .fence = lease_.fence}, blocked_);
+    command_ = start(chosen_.command, {.key = chosen_.key, .fence = lease_.fence}, blocked_, socket_);
     while (!has_ended()) {
         if (const auto* const reason = reason_to_end()) {
             end_all();
@@ -73,7 +74,7 @@ int supervision::run() {
 }
 
 int supervision::give_up(const std::string& why) const {
-    send(socket_, "!", 1, MSG_NOSIGNAL);
+    say(last_word::gave_up, socket_);
     complain(chosen_, why); // last, because writing to stderr blocks if nobody reads it
     return exit_code::lock_lost;
 }

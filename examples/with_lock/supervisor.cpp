@@ -72,10 +72,13 @@ bool supervisor::ends_within(std::chrono::milliseconds time) const {
     return poll(&end, 1, static_cast<int>(time.count())) > 0;
 }
 
-bool supervisor::has_given_up() const {
-    char sign = 0;
-    const auto read = [&] { return recv(socket_, &sign, 1, MSG_DONTWAIT) == 1; };
-    return read() || read(); // if it has left a message of ours unread, ECONNRESET comes first
+last_word supervisor::read_last_word() const {
+    auto word = last_word::none;
+    const auto read = [&] { return recv(socket_, &word, sizeof word, MSG_DONTWAIT) > 0; };
+    if (!read()) {
+        read(); // if it has left a message of ours unread, ECONNRESET comes first
+    }
+    return word;
 }
 
 int supervisor::wait() {

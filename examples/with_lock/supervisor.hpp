@@ -27,8 +27,8 @@ public:
     void tell(const message& news) const;
     /// Returns false if the supervisor has not ended within this time.
     bool ends_within(std::chrono::milliseconds time) const;
-    /// After ends_within(): true if it has ended the command because the lock was lost, or nearly so.
-    bool has_given_up() const;
+    /// To be called once, after ends_within() has returned true.
+    last_word read_last_word() const;
     /// Waits for its end. Returns the exit code: the command's or one of ours.
     int wait();
     /// After wait(): true if somebody has killed it. Then wait() has killed the command.

@@ -141,6 +141,16 @@ exit_codes)
     expect 'exit code and output with --min-hold' "$code$err" 0
     run "$with_lock" -n job -- true
     expect 'exit code where the lock stays taken' "$code" 1
+
+    # A machine that cannot run the command leaves the job to the others.
+    for kind in --fair --shared --permits=1; do
+        run "$with_lock" "$kind" --min-hold 20s missing -- "$folder/no-such-command"
+        expect "exit code and key with $kind after a command that was not found" "$code $(cli exists missing)" '127 0'
+    done
+    run "$with_lock" --min-hold 20s missing -- "$folder"
+    expect 'exit code and key after a command that cannot be run' "$code $(cli exists missing)" '126 0'
+    run "$with_lock" --min-hold 20s missing -- sh -c 'exit 127'
+    expect 'exit code and key after a command that has run, and ended with 127' "$code $(cli exists missing)" '127 1'
     ;;
 together)
     start_server
