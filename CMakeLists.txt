@@ -29,15 +29,16 @@ target_compile_features(distlock INTERFACE cxx_std_20)
 target_link_libraries(distlock INTERFACE Threads::Threads)
 target_include_directories(distlock INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>)
 
+set(distlock_include ${PROJECT_SOURCE_DIR}/include)
+include(cmake/compiled.cmake)
+
 # distlock::hiredis is distlock::distlock plus <distlock/hiredis.hpp>. Without hiredis the target still exists and is
-# installed, but linking it is an error. CMake's message only names the missing target, so we put the advice in that
-# name.
-set(no_hiredis distlock::hiredis_was_not_found__on_Debian_install_libhiredis-dev)
+# installed, but linking it is an error.
 add_library(distlock_hiredis INTERFACE)
 add_library(distlock::hiredis ALIAS distlock_hiredis)
 set_target_properties(distlock_hiredis PROPERTIES EXPORT_NAME hiredis)
 target_link_libraries(distlock_hiredis INTERFACE distlock::distlock
-                                                 $<IF:$<TARGET_EXISTS:distlock::libhiredis>,distlock::libhiredis,${no_hiredis}>)
+                                                 $<IF:$<TARGET_EXISTS:distlock::libhiredis>,distlock::libhiredis,${distlock_no_hiredis}>)
 
 # distlock::openssl is <distlock/openssl.hpp>, TLS for any of the connections. As with hiredis, the target exists even
 # without OpenSSL, but linking it is then an error.
@@ -45,9 +46,6 @@ add_library(distlock_openssl INTERFACE)
 add_library(distlock::openssl ALIAS distlock_openssl)
 set_target_properties(distlock_openssl PROPERTIES EXPORT_NAME openssl)
 target_link_libraries(distlock_openssl INTERFACE distlock::distlock OpenSSL::SSL)
-
-set(distlock_include ${PROJECT_SOURCE_DIR}/include)
-include(cmake/compiled.cmake)
 
 if(DISTLOCK_INSTALL)
     include(cmake/install.cmake)

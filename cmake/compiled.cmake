@@ -5,9 +5,10 @@
 # found, so that other users of the package don't need them.
 set(distlock_libhiredis $<TARGET_NAME_IF_EXISTS:distlock::libhiredis>)
 # Without hiredis, linking one of them is an error. CMake's message only names the missing target, so that name has the advice.
+set(distlock_no_hiredis distlock::hiredis_was_not_found__on_Debian_install_libhiredis-dev)
 set(distlock_advice "")
 if(NOT TARGET distlock::libhiredis)
-    set(distlock_advice $<BUILD_INTERFACE:distlock::hiredis_was_not_found__on_Debian_install_libhiredis-dev>)
+    set(distlock_advice $<BUILD_INTERFACE:${distlock_no_hiredis}>)
 endif()
 
 # distlock::compiled is <distlock/compiled.hpp>, which shortens the compile time of C++20 programs.
