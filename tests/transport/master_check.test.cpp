@@ -71,13 +71,13 @@ TEST_F(MasterCheck, gets_a_second_opinion_if_a_sentinel_has_seen_fewer_failovers
 }
 
 TEST_F(MasterCheck, asks_another_sentinel_once_if_the_master_has_no_replicas) {
-    check.suspect();
+    check.doubt_master();
     EXPECT_EQ(after(499ms), "");
     EXPECT_EQ(after(1ms), "ask others and wait;");
     EXPECT_EQ(after(500ms), "ask and wait;");
     EXPECT_FALSE(has_moved);
     answer_of_others = search_result{endpoint{.port = 1}};
-    check.suspect();
+    check.doubt_master();
     EXPECT_EQ(after(500ms), "ask others and wait;");
     EXPECT_TRUE(has_moved);
 }
@@ -87,7 +87,7 @@ TEST_F(MasterCheck, leaves_a_master_without_replicas_for_an_older_one_only_if_fi
     after(500ms);
     answer_of_others = search_result{endpoint{.port = 1}};
     answer_of_others.epoch = 4;
-    check.suspect();
+    check.doubt_master();
     std::string five_times;
     for (int i = 0; i < 5; ++i) {
         five_times += "ask others and wait;";

@@ -48,7 +48,7 @@ public:
 
     /// Called when the master lacks replicas. It may have been replaced, and the sentinel that names it may be cut off together with it. So the
     /// next check begins with another one. That one may be the one that is out of date, so several have to agree before an older answer counts.
-    void suspect() noexcept {
+    void doubt_master() noexcept {
         constexpr int usual_most = 5; // sentinels in a set
         others_to_ask_ = others_to_ask_ > 0 ? others_to_ask_ : usual_most;
     }
