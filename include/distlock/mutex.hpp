@@ -17,6 +17,14 @@
 #include <system_error>
 #include <utility>
 
+/// @cond
+#if __cplusplus >= 201703L
+#define DISTLOCK_NODISCARD [[nodiscard]]
+#else
+#define DISTLOCK_NODISCARD
+#endif
+/// @endcond
+
 namespace distlock {
 
 /// @cond
@@ -154,16 +162,16 @@ public:
     /// Tries once, without waiting. Returns false if somebody else has the mutex, or if another thread is just asking the server for it. Problems with
     /// the server are errors. Inside std::lock it may wait for up to a second, once that has had to start over twice. So
     /// it may in a loop of your own that does what std::lock does, with pauses of less than a second.
-    bool try_lock() { return acquire(0); }
+    DISTLOCK_NODISCARD bool try_lock() { return acquire(0); }
 
     /// Waits for `wait` at most. Returns false if somebody else had the mutex all that time.
     template <class Rep, class Period>
-    bool try_lock_for(const std::chrono::duration<Rep, Period>& wait) {
+    DISTLOCK_NODISCARD bool try_lock_for(const std::chrono::duration<Rep, Period>& wait) {
         return acquire(seconds{wait}.count());
     }
     /// The same until a time point of any clock.
     template <class Clock, class Duration>
-    bool try_lock_until(const std::chrono::time_point<Clock, Duration>& end) {
+    DISTLOCK_NODISCARD bool try_lock_until(const std::chrono::time_point<Clock, Duration>& end) {
         return try_lock_for(seconds{end.time_since_epoch()} - seconds{Clock::now().time_since_epoch()});
     }
 
@@ -209,3 +217,5 @@ private:
 };
 
 } // namespace distlock
+
+#undef DISTLOCK_NODISCARD

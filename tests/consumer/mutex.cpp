@@ -12,7 +12,7 @@ int main() {
     distlock::server redis{"unix:///nonexistent/redis.sock"};
     distlock::mutex orders{redis, "orders:42"};
     try {
-        orders.try_lock();
+        static_cast<void>(orders.try_lock());
     } catch (const std::system_error& error) {
         return error.code() == distlock::errc::unreachable ? 0 : 1;
     }

@@ -181,8 +181,8 @@ void waiting_can_be_cancelled(const std::string& url) {
     for (auto& each : waiters) {
         each.join();
     }
-    expect_failure(__LINE__, distlock::errc::cancelled, {}, [&] { yours.try_lock_for(seconds{20}); });
-    expect_failure(__LINE__, distlock::errc::cancelled, {}, [&] { distlock::mutex{redis, "free"}.try_lock(); });
+    expect_failure(__LINE__, distlock::errc::cancelled, {}, [&] { return yours.try_lock_for(seconds{20}); });
+    expect_failure(__LINE__, distlock::errc::cancelled, {}, [&] { return distlock::mutex{redis, "free"}.try_lock(); });
     EXPECT(mine.owns_lock());
 }
 
@@ -327,7 +327,8 @@ void errors_say_what_to_do(distlock::server& redis, const std::string& url) {
 
     distlock::server gone{url + ".gone"};
     distlock::mutex nobody{gone, "errors"};
-    expect_failure(__LINE__, distlock::errc::unreachable, {"\"errors\" at unix:", ".gone"}, [&] { nobody.try_lock(); });
+    expect_failure(__LINE__, distlock::errc::unreachable, {"\"errors\" at unix:", ".gone"},
+                   [&] { return nobody.try_lock(); });
 }
 
 void what_goes_first_lets_nobody_in(distlock::server& redis, const std::string& url) {
