@@ -31,7 +31,9 @@ set(when_asked COMPONENT mutex EXCLUDE_FROM_ALL)
 set_target_properties(distlock_mutex PROPERTIES VERSION ${PROJECT_VERSION} SOVERSION ${PROJECT_VERSION_MAJOR}.${PROJECT_VERSION_MINOR})
 install(TARGETS distlock_mutex EXPORT distlock-mutex-targets DESTINATION ${CMAKE_INSTALL_LIBDIR} ${when_asked}
         INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
-install(EXPORT distlock-mutex-targets NAMESPACE distlock:: DESTINATION ${package_dir} ${when_asked})
+if(TARGET distlock::libhiredis) # otherwise it cannot be built, and exporting it would be an error even if nobody asks
+    install(EXPORT distlock-mutex-targets NAMESPACE distlock:: DESTINATION ${package_dir} ${when_asked})
+endif()
 
 cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_PREFIX BASE_DIRECTORY / OUTPUT_VARIABLE prefix) # it may be empty or relative
 cmake_path(ABSOLUTE_PATH CMAKE_INSTALL_LIBDIR BASE_DIRECTORY ${prefix} OUTPUT_VARIABLE libraries)

@@ -79,6 +79,9 @@ if(WAY STREQUAL "missing_packages")
                     OUTPUT_QUIET ERROR_VARIABLE errors)
     expect("hiredis_was_not_found__on_Debian_install_libhiredis-dev" "${errors}")
     expect("link interface of target .distlock_mutex" "${errors}")
+    # Installing the headers needs no hiredis.
+    run(${cmake} -S ${ROOT} -B ${SCRATCH}/headers -D CMAKE_DISABLE_FIND_PACKAGE_hiredis=ON)
+    run(${CMAKE_COMMAND} --install ${SCRATCH}/headers --prefix ${SCRATCH}/prefix)
     return()
 endif()
 
