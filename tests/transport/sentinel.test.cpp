@@ -322,6 +322,41 @@ TEST_P(DistantSentinels, a_watchdog_brings_releases_to_the_next_master_without_a
     EXPECT_TRUE(at[new_master].has_heard({"RELEASE"}));
 }
 
+TEST_P(DistantSentinels, a_watchdog_brings_a_refused_release_to_the_next_master) {
+    connect();
+    at[old_master].answer = [](const resp::argv&) { return "-NOREPLICAS not enough good replicas\r\n"; };
+    std::error_code ec;
+    lock.entrust(std::array<std::string_view, 1>{"RELEASE"}, waiting_clock::now() + 1s, ec);
+    name(new_master, sentinels);
+    for (int look = 0; look < 4; ++look) {
+        waiting_clock::time += 500ms;
+        lock.settle_releases(waiting_clock::now() + 250ms);
+    }
+    EXPECT_TRUE(at[new_master].has_heard({"RELEASE"}));
+}
+
+TEST_P(DistantSentinels, releases_are_repeated_at_the_same_address_only_after_failovers) {
+    int epoch = 1;
+    for (auto& each : sentinels) {
+        each.answer = [&epoch, usual = each.answer](const resp::argv& words) {
+            return words[1] == "MASTER" ? "*2\r\n$12\r\nconfig-epoch\r\n$1\r\n" + std::to_string(epoch) + "\r\n"
+                                        : usual(words);
+        };
+    }
+    connect();
+    std::error_code ec;
+    lock.entrust(std::array<std::string_view, 1>{"RELEASE"}, waiting_clock::now() + 1s, ec);
+    lock.receive(waiting_clock::now() + 1s, ec);
+    const auto releases_after_reconnecting = [&] {
+        lock.drop();
+        time_to_reach(old_master);
+        return std::ranges::count(at[old_master].heard, resp::argv{"RELEASE"});
+    };
+    EXPECT_EQ(releases_after_reconnecting(), 1);
+    epoch = 3; // another server was the master meanwhile, and this one has copied its keys
+    EXPECT_EQ(releases_after_reconnecting(), 2);
+}
+
 TEST_P(DistantSentinels, a_grant_shows_later_short_waits_how_far_away_the_master_is) {
     at[old_master].round_trip = 150ms;
     time_to_reach(old_master);

@@ -29,6 +29,9 @@ public:
     explicit master_check(const session& of) noexcept
         : session_{of} {}
 
+    /// Called before note_login(). True if the master has changed since the last login, even if that one has come back meanwhile.
+    bool has_failed_over() const noexcept { return !is_same(master_, session_.server()) || epoch_ != session_.epoch(); }
+
     /// Called after each login. Forgets checks in progress, because they are older than the search that has led to this master.
     /// `searched_at`: when that search began.
     void note_login(time_point searched_at) {
