@@ -14,6 +14,7 @@
 #include <string>
 #include <string_view>
 #include <thread>
+#include <vector>
 
 namespace distlock::test {
 namespace {
@@ -85,6 +86,17 @@ TEST_F(SocketStream, what_had_come_before_an_interrupt_can_be_received) {
 }
 
 TEST_F(SocketStream, can_discard_what_has_not_arrived) {
+    const auto sent = fill();
+    near.discard_undelivered(100);
+    int error = 0;
+    EXPECT_LT(close_and_count_what_arrives(error), sent);
+    EXPECT_EQ(error, ECONNRESET);
+}
+
+TEST_F(SocketStream, discards_it_although_a_forked_child_has_a_copy_of_the_socket) {
+    std::vector<pollfd> watched;
+    near.watch(watched);
+    const unique_fd copy{::dup(watched.front().fd)};
     const auto sent = fill();
     near.discard_undelivered(100);
     int error = 0;

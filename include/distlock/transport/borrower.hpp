@@ -172,17 +172,15 @@ public:
         return answer;
     }
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
-        const bool is_undo = std::exchange(has_open_attempt_, false);
         const auto ask_release = [&] {
             auto made = write(argv, command_timeout());
             made->is_release = true;
-            made->is_undo = is_undo;
             made->script = protocol::script_of_release(argv);
             common().ask(made, deadline);
             return made;
         };
         // A server that hangs finds this copy behind our attempt, even if we get no other connection to it. The caller waits for the second one.
-        if (is_undo && common().is_overdue()) {
+        if (std::exchange(has_open_attempt_, false) && common().is_overdue()) {
             ask_release();
         }
         auto asked = ask_release();

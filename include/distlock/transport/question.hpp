@@ -41,7 +41,7 @@ struct question {
         append_command(octets, argv);
         replies = is_asking ? 2 : 1; // ASKING has its own
         patience = longest_silence;
-        is_release = is_undo = takes_a_lock = was_refused = was_repeated = false;
+        is_release = takes_a_lock = was_refused = was_repeated = false;
         script = nullptr;
         sent_at = {};
         ec.clear();
@@ -108,7 +108,6 @@ struct question {
     std::uint32_t heard = 0;     ///< how many of them have arrived
     reply coming{};              ///< the last of them
     bool is_release = false;     ///< has to be carried out, even if late or twice
-    bool is_undo = false;        ///< a release that follows an unanswered attempt
     bool takes_a_lock = false;   ///< not sent if we have no right to release it
     bool was_refused = false;    ///< connecting has failed since it was queued
     bool was_sent_early = false; ///< before the login was complete

@@ -167,11 +167,11 @@ public:
     // ---- errors
 
     /// Returns how many octets were sent from the oldest unanswered attempt on, if they had better never arrive: the attempt might get through
-    /// without its undo. Returns 0 if there is no attempt, or a release that is needed anyway.
+    /// without its undo. Releases behind it would fare no better than that undo. Returns 0 if there is no attempt, or a release is ahead of it.
     std::size_t needless_octets() const noexcept {
         std::size_t count = 0;
         for (const auto* each = asked_.first(); each != nullptr; each = each->next.get()) {
-            if (each->is_release && !(each->is_undo && count > 0)) {
+            if (each->is_release && count == 0) {
                 return 0;
             }
             count += count > 0 || each->takes_a_lock ? each->sent_size : 0;

@@ -83,11 +83,15 @@ public:
     }
     /// As in stream. (shutdown(2) wakes a thread that waits for the socket, which close(2) does not.)
     void interrupt() const noexcept { ::shutdown(fd_, SHUT_RDWR); }
-    /// As in stream. With a linger time of 0, close(2) resets the connection.
+    /// As in stream. Connecting to AF_UNSPEC resets the connection at once (connect(2)), even if a forked child has a copy of the
+    /// socket. Some kernels refuse that while another thread waits for it: then the linger time of 0 makes close(2) do it.
     void discard_undelivered(std::size_t count) const noexcept {
         if (on_this_system::unacknowledged(fd_) >= count) {
             const linger not_at_all{.l_onoff = 1, .l_linger = 0};
             ::setsockopt(fd_, SOL_SOCKET, SO_LINGER, &not_at_all, sizeof not_at_all);
+            sockaddr nowhere{};
+            nowhere.sa_family = AF_UNSPEC;
+            [[maybe_unused]] const int refused = ::connect(fd_, &nowhere, sizeof nowhere);
         }
     }
 
