@@ -67,6 +67,7 @@ Exit status: the command's own, or
   127    the command was not found
   128+n  the command was ended by signal n
 If only the release shows that the lock was lost, with_lock warns, and the status is the command's own.
+It cannot tell if the first try of that release gets no answer.
 
 Examples:
   with_lock --wait 0 -E 0 --min-hold 20s nightly-report -- /usr/local/bin/report

@@ -16,7 +16,8 @@ inline constexpr std::chrono::milliseconds unlimited = std::chrono::milliseconds
 /// How a lock behaves. Every member has a default; use designated initialisers: `{.ttl = 5s, .owner = "web-3"}`.
 struct lock_options {
     /// How long the lease lasts unless it is extended: 3 ms (with a watchdog 10 ms) to 365 days. When a holder dies, the lock is free
-    /// again after this time at the latest, unless extend() or adopt() has given it a longer lease.
+    /// again after this time at the latest, unless extend() or adopt() has given it a longer lease. The time counts from when the last
+    /// renewal reaches the server, which a network outage can delay.
     std::chrono::milliseconds ttl = std::chrono::seconds{30};
     /// Gives each lease a fencing number, which fence() returns. This takes no extra round trip, except with a redlock.
     bool fenced = false;
