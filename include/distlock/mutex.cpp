@@ -157,6 +157,11 @@ public:
     }
 
 private:
+    struct server_lock : redis_lock<Conn> {
+        using redis_lock<Conn>::redis_lock;
+        using redis_lock<Conn>::leave_to_expire;
+    };
+
     /// A forked child makes its own, because the parent's may have been in use by threads that do not exist in the child.
     struct in_process {
         in_process(Conn& conn, const std::string& key, const lock_options& options)
@@ -167,13 +172,12 @@ private:
         /// its ttl ends.
         ~in_process() {
             if (!shared.owns_lock()) {
-                std::error_code none_held;
-                lock->detach(none_held);
+                lock->leave_to_expire();
             }
             lock.reset(); // before `shared`, which a last on_loss may use
         }
 
-        std::optional<redis_lock<Conn>> lock;
+        std::optional<server_lock> lock;
         process_lock<redis_lock<Conn>> shared{*lock};
     };
 

@@ -99,6 +99,22 @@ TEST(MutexEnd, is_soon_even_if_a_server_that_hangs_takes_no_more_releases) {
         << "0.1 s, and what a busy machine needs; a command time-out would be longer";
 }
 
+TEST(MutexEnd, leaves_the_key_to_another_thread_even_after_an_unanswered_renewal) {
+    const redis_server there;
+    fault_proxy proxy{there};
+    {
+        server redis{proxy.url_unix()};
+        mutex_options how;
+        how.ttl = std::chrono::seconds{6};
+        mutex orders{redis, "orders", how};
+        std::thread{[&] { orders.lock(); }}.join();
+        const auto before = proxy.traffic().count("EVALSHA");
+        proxy.on(at_command::word("EVALSHA"), fault::lose_reply());
+        ASSERT_TRUE(proxy.wait_for([&](const proxy_traffic& seen) { return seen.count("EVALSHA") > before; }));
+    }
+    EXPECT_TRUE(there.connect_admin().command({"EXISTS", "orders"}).is_integer(1));
+}
+
 TEST(MutexRelease, says_whether_the_mutex_was_ours_until_then) {
     const redis_server there;
     server redis{there.url_unix()};
