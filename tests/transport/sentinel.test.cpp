@@ -115,6 +115,16 @@ protected:
             };
         }
     }
+    /// The same, from sentinels that have seen this many failovers (9 at most).
+    static void name(std::size_t port, int epoch, std::span<distant_server> who) {
+        name(port, who);
+        for (auto& each : who) {
+            each.answer = [epoch, usual = each.answer](const resp::argv& words) {
+                return words[1] == "MASTER" ? "*2\r\n$12\r\nconfig-epoch\r\n$1\r\n" + std::to_string(epoch) + "\r\n"
+                                            : usual(words);
+            };
+        }
+    }
     void silence(bool is_silent) {
         for (auto& each : sentinels) {
             each.is_silent = is_silent;
@@ -336,13 +346,7 @@ TEST_P(DistantSentinels, a_watchdog_brings_a_refused_release_to_the_next_master)
 }
 
 TEST_P(DistantSentinels, releases_are_repeated_at_the_same_address_only_after_failovers) {
-    int epoch = 1;
-    for (auto& each : sentinels) {
-        each.answer = [&epoch, usual = each.answer](const resp::argv& words) {
-            return words[1] == "MASTER" ? "*2\r\n$12\r\nconfig-epoch\r\n$1\r\n" + std::to_string(epoch) + "\r\n"
-                                        : usual(words);
-        };
-    }
+    name(old_master, 1, sentinels);
     connect();
     std::error_code ec;
     lock.entrust(std::array<std::string_view, 1>{"RELEASE"}, waiting_clock::now() + 1s, ec);
@@ -353,8 +357,33 @@ TEST_P(DistantSentinels, releases_are_repeated_at_the_same_address_only_after_fa
         return std::ranges::count(at[old_master].heard, resp::argv{"RELEASE"});
     };
     EXPECT_EQ(releases_after_reconnecting(), 1);
-    epoch = 3; // another server was the master meanwhile, and this one has copied its keys
+    name(old_master, 3, sentinels); // another server was the master meanwhile, and this one has copied its keys
     EXPECT_EQ(releases_after_reconnecting(), 2);
+}
+
+TEST_P(DistantSentinels, near_ones_that_have_missed_a_failover_do_not_lead_back_to_the_old_master) {
+    name(new_master, 2, sentinels);
+    for (auto& each : sentinels.subspan(1)) {
+        each.round_trip = {};
+    }
+    time_to_reach(new_master);
+    name(old_master, 1, sentinels.subspan(1));
+    for (int i = 1; i <= 40; ++i) {
+        waiting_clock::time += 300ms;
+        if (i % 8 == 0) {
+            lock.drop();
+        }
+        ASSERT_NE(who_answers(), old_master) << i;
+    }
+    EXPECT_EQ(who_answers(), new_master);
+}
+
+TEST_P(DistantSentinels, ones_that_were_set_up_anew_are_believed_even_if_another_one_hangs) {
+    name(old_master, 5, sentinels);
+    connect();
+    name(new_master, 0, sentinels);
+    sentinels[0].is_silent = true;
+    EXPECT_LT(time_to_reach(new_master), 3000);
 }
 
 TEST_P(DistantSentinels, a_grant_shows_later_short_waits_how_far_away_the_master_is) {
