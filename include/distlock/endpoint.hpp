@@ -146,6 +146,9 @@ inline endpoint parse_url(std::string_view url) {
         if (authority.empty()) {
             detail::refuse_url("the host is missing");
         }
+        if (authority.find(' ') != authority.npos) { // in a list of sentinels it would only show when the others fail
+            detail::refuse_url("the host has a space in it");
+        }
         out.host = detail::percent_decoded(authority);
         if (path.size() > 1) {
             out.database = detail::url_number(path.substr(1), 65535, bad_database);
