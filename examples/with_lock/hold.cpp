@@ -46,12 +46,14 @@ struct reader : distlock::read_write_lock<Conn> {
     }
 };
 
-/// Warns if a with_lock with the same key has started this one: each would wait for the other.
+/// Warns if a with_lock with the same key has started this one: each would wait for the other. So would two readers, if a writer
+/// gets in line between them.
 void warn_of_nesting(const options& chosen) {
     const char* const around = std::getenv("DISTLOCK_KEY");
-    if (around != nullptr && around == chosen.key && chosen.wait != 0ms && !chosen.shared && chosen.permits == 0) {
-        complain(chosen,
-                 "this command is run by a with_lock with the same key: if they use one database, neither would end");
+    if (around != nullptr && around == chosen.key && chosen.wait != 0ms) {
+        complain(
+            chosen,
+            "this command is run by a with_lock with the same key: if they use one database, it may wait for ever");
     }
 }
 
@@ -95,15 +97,15 @@ bool keep_trying(distlock::lease_clock::time_point lease_ends_at, Try is_over) {
     return true;
 }
 
-/// One more signal ends it after the current try.
+/// One more signal ends it after the current try, but not the first one: a service that is stopped should not leave its lock taken.
 template <class Lock>
 distlock::release_outcome release(Lock& lock, const signal_relay& signals) {
-    const int before = signals.count();
+    const int tolerated = std::max(signals.count(), 1);
     auto outcome = distlock::release_outcome::unknown;
     keep_trying(lock.valid_until(), [&] {
         std::error_code ec;
         outcome = lock.release(ec);
-        return !ec || signals.count() != before;
+        return !ec || signals.count() > tolerated;
     });
     return outcome;
 }

@@ -57,11 +57,11 @@ If the second gets KILL, the first kills all its children, also those that it ha
 Send TERM to the first process: the second, which is the command's parent, ignores it.
 
 If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt
-before it exits. Another signal ends that.
+before it exits. Another signal ends that. It tries a release for up to 5 s, or until a second signal.
 
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free
-  124    the lock was lost, so the command was ended
+  124    the lock was lost, so the command was ended or not run
   125    with_lock itself failed: bad usage, no answer from the server, ...
   126    the command cannot be run
   127    the command was not found

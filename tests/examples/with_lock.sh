@@ -87,7 +87,10 @@ exclusion)
         fail "not one after the other: $(<"$folder/log_of_all")"
     run "$with_lock" job -- "$with_lock" --wait 20ms job -- true
     expect 'exit code of one within another' "$code" 1
-    expect_part 'its message' "$err" 'neither would end'
+    expect_part 'its message' "$err" 'may wait for ever'
+    run "$with_lock" --shared job -- "$with_lock" --shared job -- true
+    expect 'exit code of a reader within another' "$code" 0
+    expect_part 'its warning, because a writer could come between them' "$err" 'may wait for ever'
     ;;
 fair)
     start_server
@@ -543,6 +546,17 @@ blip)
     cli config set min-replicas-to-write 0 >"$folder/set"
     ends 'a command whose release was late' 0
     lock_is_free || fail 'the lock is still taken'
+
+    # A single TERM does not make it give up.
+    cli config resetstat >"$folder/reset"
+    start --ttl 1h job -- redis-cli -s "$folder/socket" config set min-replicas-to-write 1
+    eventually refused_often
+    kill -TERM "$pid"
+    cli config resetstat >"$folder/reset"
+    eventually refused_often
+    cli config set min-replicas-to-write 0 >"$folder/set"
+    ends 'a command whose release got TERM' 0
+    lock_is_free || fail 'the lock is still taken after TERM'
     ;;
 unnoticed)
     # The command has ended before anybody noticed.
