@@ -82,20 +82,6 @@ TEST_F(MasterCheck, asks_another_sentinel_once_if_the_master_has_no_replicas) {
     EXPECT_TRUE(has_moved);
 }
 
-TEST_F(MasterCheck, leaves_a_master_without_replicas_for_an_older_one_only_if_five_answers_agree) {
-    answer.epoch = 5;
-    after(500ms);
-    answer_of_others = search_result{endpoint{.port = 1}};
-    answer_of_others.epoch = 4;
-    check.doubt_master();
-    std::string five_times;
-    for (int i = 0; i < 5; ++i) {
-        five_times += "ask others and wait;";
-    }
-    EXPECT_EQ(after(500ms), five_times);
-    EXPECT_TRUE(has_moved);
-}
-
 TEST_F(MasterCheck, needs_no_second_opinion_if_the_epoch_is_the_same_or_unknown) {
     answer.epoch = 5;
     after(500ms);

@@ -378,6 +378,58 @@ TEST_P(DistantSentinels, near_ones_that_have_missed_a_failover_do_not_lead_back_
     EXPECT_EQ(who_answers(), new_master);
 }
 
+TEST_P(DistantSentinels, an_older_answer_waits_for_the_others_even_if_an_earlier_search_was_given_up) {
+    name(new_master, 2, sentinels);
+    for (auto& each : sentinels.subspan(1)) {
+        each.round_trip = {};
+    }
+    time_to_reach(new_master);
+    name(old_master, 1, sentinels.subspan(1));
+    lock.drop();
+    for (int i = 0; i < 3; ++i) {
+        waiting_clock::time += 5s;
+        EXPECT_NE(who_answers(10ms), old_master) << i;
+    }
+    EXPECT_EQ(who_answers(), new_master);
+}
+
+TEST_P(DistantSentinels, the_last_one_that_was_right_is_asked_before_an_older_answer_counts) {
+    auto how = options();
+    how.sentinels.connect_timeout = 3s; // as with TLS
+    connection_type patient{{"redis://s:1", "redis://s:2", "redis://s:3"}, "mymaster", how};
+    const auto ping = [&] {
+        std::error_code ec;
+        return std::string{
+            patient.execute(std::array<std::string_view, 1>{"PING"}, waiting_clock::now() + 5s, ec).text()};
+    };
+    name(new_master, 2, sentinels.first(1));
+    sentinels[0].round_trip = {};
+    sentinels[2].is_silent = true;
+    EXPECT_EQ(ping(), "5");
+    name(old_master, 1, sentinels.subspan(1, 1));
+    patient.drop();
+    at[new_master].connecting = stream::progress::failed;
+    for (int i = 0; i < 4; ++i) {
+        EXPECT_EQ(ping(), "") << i;
+    }
+    at[new_master].connecting = stream::progress::connected;
+    EXPECT_EQ(ping(), "5");
+}
+
+TEST_P(DistantSentinels, a_master_without_replicas_is_not_left_for_an_older_one) {
+    name(new_master, 2, sentinels);
+    for (auto& each : sentinels.subspan(1)) {
+        each.round_trip = {};
+    }
+    time_to_reach(new_master);
+    name(old_master, 1, sentinels.subspan(1));
+    for (int i = 0; i < 40; ++i) {
+        waiting_clock::time += i % 4 == 0 ? 3s : 300ms;
+        lock.doubt_master();
+        ASSERT_EQ(who_answers(), new_master) << i;
+    }
+}
+
 TEST_P(DistantSentinels, ones_that_were_set_up_anew_are_believed_even_if_another_one_hangs) {
     name(old_master, 5, sentinels);
     connect();

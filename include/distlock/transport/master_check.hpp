@@ -42,7 +42,7 @@ public:
             left_for_ = {};
         }
         pending_ = nullptr;
-        others_to_ask_ = 0;
+        asks_others_ = false;
         no_waiting_until_ = {};
         used_at_ = searched_at;
         doubt_until_ = {};
@@ -50,11 +50,8 @@ public:
     }
 
     /// Called when the master lacks replicas. It may have been replaced, and the sentinel that names it may be cut off together with it. So the
-    /// next check begins with another one. That one may be the one that is out of date, so several have to agree before an older answer counts.
-    void doubt_master() noexcept {
-        constexpr int usual_most = 5; // sentinels in a set
-        others_to_ask_ = others_to_ask_ > 0 ? others_to_ask_ : usual_most;
-    }
+    /// next check begins with another one.
+    void doubt_master() noexcept { asks_others_ = true; }
 
     /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile.
     bool finds_another(lock& guard, time_point until) {
@@ -102,13 +99,13 @@ private:
         }
         const auto which = logins_;
         const auto begun_at = begun_at_; // another thread may begin a check meanwhile
-        const int to_ask = others_to_ask_;
+        const bool asks_others = asks_others_;
         search_result found;
         {
             const unlocked meanwhile{guard};
             std::string why;
             bool is_refused = false;
-            found = check(to_ask > 0, waits ? until : now, why, is_refused);
+            found = check(asks_others, waits ? until : now, why, is_refused);
         }
         if (which != logins_) {
             return false;
@@ -123,7 +120,7 @@ private:
         if (begun_at + longest >= doubt_until_) { // it began after the pause
             doubt_until_ = {};
         }
-        others_to_ask_ = 0;
+        asks_others_ = false;
         if (!found.master) {
             return false;
         }
@@ -134,8 +131,8 @@ private:
         }
         // The sentinel may be out of date if it has seen fewer failovers, or if we have left the master for this server before, and came back.
         const bool is_doubtful = (found.epoch && found.epoch < epoch_) || is_same(*found.master, left_for_);
-        if (is_doubtful && to_ask != 1) {
-            others_to_ask_ = std::max(to_ask - 1, 1);
+        if (is_doubtful && !asks_others) {
+            asks_others_ = true;
             check_at_ = now;
             return false;
         }
@@ -150,7 +147,7 @@ private:
     endpoint master_; // a copy, because the thread that connects changes the session without the mutex
     std::optional<std::uint64_t> epoch_; // of the latest answer that has named it
     endpoint left_for_;                  // the other master that a check has found last
-    int others_to_ask_ = 0; // at most this many checks begin with another sentinel than the one that has answered last
+    bool asks_others_ = false; // the next check begins with another sentinel than the one that has answered last
     std::uint64_t logins_ = 0;
     time_point check_at_{};   // when to ask again, or to look for the answer
     session::finder pending_; // the sentinels have been asked, and have not answered yet
