@@ -89,20 +89,23 @@ TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_
 }
 
 // After an outage of the network, TCP would deliver the attempt, and might then reset the connection before the undo.
-TEST_F(Conversation, discards_an_unanswered_attempt_and_all_behind_it_unless_a_release_is_ahead) {
+TEST_F(Conversation, discards_an_unanswered_attempt_and_its_undo_but_no_other_release) {
     const auto discarded_of = [&](std::initializer_list<std::string_view> names) {
         start_over();
         open();
         there.is_silent = true;
         for (const auto name : names) {
-            ask({name}, name == "DEL");
+            ask({name}, name == "DEL" || name == "UND");
         }
         with->drop(talk::any_stream);
         return there.discarded;
     };
     constexpr auto each = std::string_view{"*1\r\n$3\r\nSET\r\n"}.size();
     EXPECT_EQ(discarded_of({"SET"}), each);
-    EXPECT_EQ(discarded_of({"GET", "SET", "GET", "DEL"}), 3 * each);
+    EXPECT_EQ(discarded_of({"GET", "SET", "GET", "UND"}), 3 * each);
+    EXPECT_EQ(discarded_of({"SET", "UND", "UND"}), 3 * each) << "an undo may be sent twice";
+    EXPECT_EQ(discarded_of({"SET", "UND", "DEL"}), 0U);
+    EXPECT_EQ(discarded_of({"SET", "UND", "SET", "DEL"}), 4 * each) << "two attempts need two undos";
     EXPECT_EQ(discarded_of({"GET"}), 0U);
     EXPECT_EQ(discarded_of({"DEL", "SET"}), 0U);
 }

@@ -167,11 +167,14 @@ public:
     // ---- errors
 
     /// Returns how many octets were sent from the oldest unanswered attempt on, if they had better never arrive: the attempt might get through
-    /// without its undo. Releases behind it would fare no better than that undo. Returns 0 if there is no attempt, or a release is ahead of it.
+    /// without its undo. Returns 0 if there is no attempt, or a release that is needed anyway: one more than there are attempts ahead of it.
     std::size_t needless_octets() const noexcept {
         std::size_t count = 0;
+        int to_undo = 0;
+        std::string_view last_release; // an undo may be sent twice
         for (const auto* each = asked_.first(); each != nullptr; each = each->next.get()) {
-            if (each->is_release && count == 0) {
+            to_undo += each->takes_a_lock ? 1 : 0;
+            if (each->is_release && std::exchange(last_release, each->octets) != each->octets && --to_undo < 0) {
                 return 0;
             }
             count += count > 0 || each->takes_a_lock ? each->sent_size : 0;
