@@ -3,6 +3,8 @@
 
 #include "support/allocations.hpp"
 
+#include <distlock/protocol/release_scripts.hpp>
+
 #include <gtest/gtest.h>
 
 #include <array>
@@ -399,6 +401,21 @@ TEST_F(QuestionQueueOfASet, keeps_a_release_for_as_long_as_the_master_is_silent)
     hear(reply::status("PONG")); // it has been there all that time
     ask({"PING"});
     EXPECT_FALSE(given_back->is_free());
+}
+
+TEST_F(QuestionQueueOfASet, keeps_a_release_without_the_text_of_its_script) {
+    const auto& script = protocol::line_script;
+    const std::array<std::string_view, 4> words{"EVAL", script.text, "1", "k"};
+    const auto given_back = std::make_shared<question<set_clock>>();
+    given_back->write(words, 1s);
+    const auto whole = given_back->octets;
+    given_back->make_release(&script);
+    all.add(given_back);
+    EXPECT_EQ(send(), whole);
+    hear(reply::integer(1));
+    EXPECT_LT(given_back->octets.capacity(), 100U);
+    all.note_login(true, false);
+    EXPECT_EQ(send(), whole);
 }
 
 TEST_F(QuestionQueueOfASet, keeps_only_1000_releases_for_more_than_five_seconds) {

@@ -174,8 +174,7 @@ public:
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         const auto ask_release = [&] {
             auto made = write(argv, command_timeout());
-            made->is_release = true;
-            made->script = protocol::script_of_release(argv);
+            made->make_release(protocol::script_of_release(argv));
             common().ask(made, deadline);
             return made;
         };

@@ -51,22 +51,35 @@ struct question {
         was_freed.store(false, std::memory_order_relaxed);
     }
 
+    /// Marks the command as a release. `by` is the script that it runs with EVAL, or nullptr. Its text is cut out until it is sent, because
+    /// thousands of releases may be kept.
+    void make_release(const protocol::script* by) noexcept {
+        is_release = true;
+        script = by;
+        if (by != nullptr) {
+            script_at = octets.find("$4\r\nEVAL\r\n");
+            octets.erase(script_at, octets.find(by->text, script_at) + by->text.size() - script_at);
+        }
+    }
+
     // ---- for the conversation, under its monitor
 
     /// Appends the command to `out`, or nothing if there is no memory. With `by_hash`, as EVALSHA instead of EVAL.
     void append_to(std::string& out, bool by_hash) {
         const auto start = out.size();
-        out.reserve(start + octets.size());
-        if (by_hash) {
-            const auto name = octets.find("$4\r\nEVAL\r\n");
-            out.append(octets, 0, name).append("$7\r\nEVALSHA\r\n$40\r\n").append(script->sha1);
-            out.append(octets, octets.find(script->text, name) + script->text.size());
-        } else {
+        if (script == nullptr) {
             out += octets;
+        } else {
+            constexpr std::size_t longest_header = 40;
+            const auto word = by_hash ? script->sha1 : script->text;
+            const auto length = std::to_string(word.size()); // short enough to need no memory
+            out.reserve(start + octets.size() + longest_header + word.size());
+            out.append(octets, 0, script_at).append(by_hash ? "$7\r\nEVALSHA\r\n$" : "$4\r\nEVAL\r\n$");
+            out.append(length).append("\r\n").append(word).append(octets, script_at);
         }
         sent_size = out.size() - start;
+        was_sent_by_hash = by_hash;
     }
-    bool was_sent_by_hash() const noexcept { return sent_size != octets.size(); }
 
     bool is_sent() const noexcept { return sent_at != time_point{}; }
     void note_sent(time_point now, std::uint64_t over) noexcept {
@@ -102,7 +115,9 @@ struct question {
 
     std::string octets{};
     const protocol::script* script = nullptr; ///< of a release that may be sent as EVALSHA too
+    std::size_t script_at = 0;                ///< where in `octets` it belongs
     std::size_t sent_size = 0;
+    bool was_sent_by_hash = false;
     lease_clock::duration patience{};
     std::uint32_t replies = 0;
     std::uint32_t heard = 0;     ///< how many of them have arrived

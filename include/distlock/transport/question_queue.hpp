@@ -122,7 +122,7 @@ public:
         }
         auto whose = asked_.take(oldest);
         forget_releases(whose->sent_at);
-        if (!whose->was_sent_by_hash()) {
+        if (!whose->was_sent_by_hash) {
             std::erase(texts_under_way_, whose->script);
         } else if (whose->coming.is_error() &&
                    protocol::remedy_for(whose->coming.text()) == protocol::remedy::whole_text) {
@@ -153,6 +153,7 @@ public:
             whose->settle({}, nullptr, monitor_);
             whose->sent_at = {};
             whose->asked_at = now;
+            whose->octets.shrink_to_fit();
             ++kept_count_;
             kept_.push_back(std::move(whose));
         } else {
@@ -267,7 +268,7 @@ private:
     void forget_releases(time_point alive_at) noexcept {
         constexpr std::chrono::seconds usual_lag{5};
         constexpr std::chrono::minutes longest_lag{1};
-        constexpr std::size_t most = 10'000; // about 12 MB, which every command has to wait behind after a failover
+        constexpr std::size_t most = 10'000; // every command has to wait behind them after a failover
         while (!kept_.empty()) {
             const auto age = alive_at - kept_.first()->asked_at;
             if (age <= longest_lag && kept_count_ <= (age <= usual_lag ? most : most / 10)) {
