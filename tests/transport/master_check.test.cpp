@@ -58,18 +58,6 @@ TEST_F(MasterCheck, asks_twice_a_second_and_in_one_thread_for_all) {
     }
 }
 
-TEST_F(MasterCheck, gets_a_second_opinion_if_a_sentinel_has_seen_fewer_failovers) {
-    answer.epoch = answer_of_others.epoch = 5;
-    after(500ms);
-    answer = search_result{endpoint{.port = 1}};
-    answer.epoch = 4;
-    EXPECT_EQ(after(500ms), "ask and wait;ask others and wait;");
-    EXPECT_FALSE(has_moved);
-    answer_of_others = answer;
-    after(500ms);
-    EXPECT_TRUE(has_moved) << "all of them may have been set up anew";
-}
-
 TEST_F(MasterCheck, asks_another_sentinel_once_if_the_master_has_no_replicas) {
     check.doubt_master();
     EXPECT_EQ(after(499ms), "");
@@ -80,18 +68,6 @@ TEST_F(MasterCheck, asks_another_sentinel_once_if_the_master_has_no_replicas) {
     check.doubt_master();
     EXPECT_EQ(after(500ms), "ask others and wait;");
     EXPECT_TRUE(has_moved);
-}
-
-TEST_F(MasterCheck, needs_no_second_opinion_if_the_epoch_is_the_same_or_unknown) {
-    answer.epoch = 5;
-    after(500ms);
-    // The epoch is asked for first, so it may be older than the address.
-    for (const auto epoch : {answer.epoch, decltype(answer.epoch){}}) {
-        ++answer.master->port;
-        answer.epoch = epoch;
-        EXPECT_EQ(after(500ms), "ask and wait;");
-        EXPECT_TRUE(has_moved);
-    }
 }
 
 TEST_F(MasterCheck, after_a_pause_each_thread_asks_until_one_has_an_answer) {

@@ -359,6 +359,12 @@ TEST_P(DistantSentinels, releases_are_repeated_at_the_same_address_only_after_fa
     EXPECT_EQ(releases_after_reconnecting(), 1);
     name(old_master, 3, sentinels); // another server was the master meanwhile, and this one has copied its keys
     EXPECT_EQ(releases_after_reconnecting(), 2);
+    name(old_master, 5, sentinels);
+    for (int i = 0; i < 3; ++i) { // this time the sentinels say so before the connection ends
+        waiting_clock::time += 500ms;
+        who_answers();
+    }
+    EXPECT_EQ(releases_after_reconnecting(), 3);
 }
 
 TEST_P(DistantSentinels, near_ones_that_have_missed_a_failover_do_not_lead_back_to_the_old_master) {
@@ -428,6 +434,20 @@ TEST_P(DistantSentinels, a_master_without_replicas_is_not_left_for_an_older_one)
         lock.doubt_master();
         ASSERT_EQ(who_answers(), new_master) << i;
     }
+}
+
+TEST_P(DistantSentinels, a_minority_never_leads_back_to_the_old_master) {
+    name(new_master, 2, sentinels);
+    time_to_reach(new_master);
+    name(old_master, 1, sentinels.first(1));
+    sentinels[1].is_silent = sentinels[2].is_silent = true;
+    for (int i = 0; i < 20; ++i) {
+        waiting_clock::time += 700ms;
+        ASSERT_EQ(who_answers(), new_master) << i;
+    }
+    lock.drop();
+    EXPECT_EQ(who_answers(), 0U);
+    EXPECT_NE(lock.last_error().find("s:1: has missed a failover"), std::string_view::npos) << lock.last_error();
 }
 
 TEST_P(DistantSentinels, ones_that_were_set_up_anew_are_believed_even_if_another_one_hangs) {

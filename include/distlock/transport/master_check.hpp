@@ -126,12 +126,10 @@ private:
         }
         no_waiting_until_ = {};
         if (is_same(*found.master, master_)) {
-            epoch_ = found.epoch; // even if it is lower: sentinels that are set up anew begin at 0
             return false;
         }
-        // The sentinel may be out of date if it has seen fewer failovers, or if we have left the master for this server before, and came back.
-        const bool is_doubtful = (found.epoch && found.epoch < epoch_) || is_same(*found.master, left_for_);
-        if (is_doubtful && !asks_others) {
+        // The sentinel may be out of date if we have left the master for this server before, and came back.
+        if (is_same(*found.master, left_for_) && !asks_others) {
             asks_others_ = true;
             check_at_ = now;
             return false;
@@ -145,7 +143,7 @@ private:
 
     const session& session_;
     endpoint master_; // a copy, because the thread that connects changes the session without the mutex
-    std::optional<std::uint64_t> epoch_; // of the latest answer that has named it
+    std::optional<std::uint64_t> epoch_; // at the last login
     endpoint left_for_;                  // the other master that a check has found last
     bool asks_others_ = false; // the next check begins with another sentinel than the one that has answered last
     std::uint64_t logins_ = 0;
