@@ -285,6 +285,15 @@ TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {
     EXPECT_TRUE(is_served());
 }
 
+TEST_F(ClusterBorrower, leaves_a_master_that_was_replaced_and_only_misses_its_replicas) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [old_map = servers[0].answer({"CLUSTER"})](const test::resp::argv& words) {
+        return words[0] == "CLUSTER" ? old_map : "-NOREPLICAS Not enough good replicas to write.\r\n";
+    };
+    master = 5;
+    EXPECT_TRUE(is_served());
+}
+
 TEST_F(ClusterBorrower, a_forked_child_knows_the_nodes_that_its_parent_has_found) {
     master = 5;
     seed_count = 1;

@@ -345,6 +345,20 @@ TEST_P(DistantSentinels, a_watchdog_brings_a_refused_release_to_the_next_master)
     EXPECT_TRUE(at[new_master].has_heard({"RELEASE"}));
 }
 
+TEST_P(DistantSentinels, a_quorum_that_goes_on_without_a_refusing_master_finds_the_next_one) {
+    connect();
+    at[old_master].answer = [](const resp::argv&) { return "-NOREPLICAS not enough good replicas\r\n"; };
+    std::error_code ec;
+    lock.entrust(std::array<std::string_view, 1>{"RELEASE"}, waiting_clock::now() + 1s, ec);
+    lock.receive(waiting_clock::now() + 1s, ec);
+    name(new_master, sentinels);
+    for (int round = 0; round < 20; ++round) {
+        waiting_clock::time += 100ms;
+        lock.ready(waiting_clock::now());
+    }
+    EXPECT_TRUE(at[new_master].has_heard({"RELEASE"}));
+}
+
 TEST_P(DistantSentinels, releases_are_repeated_at_the_same_address_only_after_failovers) {
     name(old_master, 1, sentinels);
     connect();
