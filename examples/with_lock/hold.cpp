@@ -20,6 +20,7 @@
 #include <iostream>
 #include <stop_token>
 #include <string>
+#include <string_view>
 #include <system_error>
 
 namespace with_lock {
@@ -97,15 +98,14 @@ bool keep_trying(distlock::lease_clock::time_point lease_ends_at, Try is_over) {
     return true;
 }
 
-/// One more signal ends it after the current try, but not the first one: a service that is stopped should not leave its lock taken.
+/// Signals do not end it: a service that is stopped should not leave its lock taken.
 template <class Lock>
-distlock::release_outcome release(Lock& lock, const signal_relay& signals) {
-    const int tolerated = std::max(signals.count(), 1);
+distlock::release_outcome release(Lock& lock) {
     auto outcome = distlock::release_outcome::unknown;
     keep_trying(lock.valid_until(), [&] {
         std::error_code ec;
         outcome = lock.release(ec);
-        return !ec || signals.count() > tolerated;
+        return !ec;
     });
     return outcome;
 }
@@ -169,6 +169,14 @@ void release_token(const options& chosen, const char* token, distlock::lease_clo
     });
 }
 
+/// Tries once, through a second lock object. If that fails, the first one still has the lease, and can release it as usual.
+bool release_without_min_hold(distlock::pool<>& redis, const options& chosen, std::string_view token) {
+    return with_lock_of_kind(redis, chosen, {.ttl = chosen.ttl, .give_up_after = 1s}, [&](auto lock) {
+        std::error_code ec;
+        return lock.adopt(std::string{token}, ec) && lock.release(ec) == distlock::release_outcome::released;
+    });
+}
+
 template <class Lock>
 int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervisor& command,
              const signal_relay& signals) {
@@ -205,7 +213,7 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     const auto last = command.read_last_word();
     if (last == last_word::gave_up) {
         const auto without_trouble = lock.last_error();
-        release(lock, signals); // now, because the supervisor may not end for as long as stderr blocks
+        release(lock); // now, because the supervisor may not end for as long as stderr blocks
         const int code = command.wait();
         if (lock.last_error() != without_trouble) { // the renewals have probably failed for the same reason
             std::cerr << "with_lock: release " + lock.last_error() + '\n';
@@ -213,19 +221,16 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         return code;
     }
     const int code = command.wait();
-    if (last == last_word::not_run && chosen.min_hold > 0ms) { // another machine may be able to run it
-        std::error_code ec;
-        if (const auto token = lock.detach(ec); !token.empty()) {
-            release_token(chosen, token.c_str(), chosen.min_hold);
-            return code;
-        }
+    if (last == last_word::not_run && chosen.min_hold > 0ms && release_without_min_hold(redis, chosen, lock.token())) {
+        return code; // another machine may be able to run it
     }
     const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
-    const auto outcome = release(lock, signals);
+    const auto outcome = release(lock);
     if (!is_overdue) { // otherwise only the supervisor knows whether the command has ended in time
         report(outcome, lock, chosen);
     }
-    if (command.was_killed()) { // only now, because writing to stderr blocks if nobody reads it
+    // Only now, because writing to stderr blocks if nobody reads it.
+    if (command.was_killed() && last != last_word::not_run) {
         complain(chosen, "the process that watches over the command was killed, so the command is killed too");
     }
     return code;

@@ -57,7 +57,8 @@ If the second gets KILL, the first kills all its children, also those that it ha
 Send TERM to the first process: the second, which is the command's parent, ignores it.
 
 If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt
-before it exits. Another signal ends that. It tries a release for up to 5 s, or until a second signal.
+before it exits. Another signal ends that. It repeats a release for 5 s, whatever signals it gets;
+if the server hangs, the last try takes up to 6 s more.
 
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free

@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <csignal>
 #include <cstdlib>
 #include <iostream>
 #include <system_error>
@@ -28,7 +29,9 @@ pid_t start(std::vector<std::string> command, const lock_environment& lock, cons
     const auto parent = getpid();
     const auto child = fork();
     if (child < 0) {
-        throw std::system_error{errno, std::generic_category(), "fork"};
+        const int why = errno;
+        say(last_word::not_run, socket);
+        throw std::system_error{why, std::generic_category(), "fork"};
     }
     if (child > 0) {
         return child;
@@ -40,6 +43,7 @@ pid_t start(std::vector<std::string> command, const lock_environment& lock, cons
     sigprocmask(SIG_SETMASK, &blocked, nullptr);
     execvp(arguments[0], arguments.data());
     const int why = errno;
+    std::signal(SIGPIPE, SIG_IGN); // nobody may read stderr any more
     std::cerr << "with_lock: " + command[0] + ": " + std::generic_category().message(why) + '\n';
     say(last_word::not_run, socket); // after the message: if that blocks, the supervisor still needs news of the lease
     _exit(why == ENOENT ? exit_code::not_found : exit_code::cannot_run);

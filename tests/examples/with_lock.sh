@@ -152,6 +152,17 @@ exit_codes)
     done
     run "$with_lock" --min-hold 20s missing -- "$folder"
     expect 'exit code and key after a command that cannot be run' "$code $(cli exists missing)" '126 0'
+    # The same if nobody reads its message any more.
+    exec 8> >(:)
+    wait $!
+    code=0
+    "$with_lock" --min-hold 20s missing -- "$folder/no-such-command" 2>&8 || code=$?
+    exec 8>&-
+    expect 'exit code and key after a command that was not found, with a broken pipe' "$code $(cli exists missing)" '127 0'
+    # It needs no second connection for that.
+    cli config resetstat >"$folder/reset"
+    run "$with_lock" --min-hold 20s missing -- "$folder"
+    expect_part 'connections of with_lock and redis-cli' "$(cli info stats)" $'total_connections_received:2\r'
     run "$with_lock" --min-hold 20s missing -- sh -c 'exit 127'
     expect 'exit code and key after a command that has run, and ended with 127' "$code $(cli exists missing)" '127 1'
     ;;
@@ -547,13 +558,15 @@ blip)
     ends 'a command whose release was late' 0
     lock_is_free || fail 'the lock is still taken'
 
-    # A single TERM does not make it give up.
+    # Signals do not make it give up: one request to stop often arrives twice.
     cli config resetstat >"$folder/reset"
     start --ttl 1h job -- redis-cli -s "$folder/socket" config set min-replicas-to-write 1
     eventually refused_often
-    kill -TERM "$pid"
-    cli config resetstat >"$folder/reset"
-    eventually refused_often
+    for signal in HUP TERM; do
+        kill "-$signal" "$pid"
+        cli config resetstat >"$folder/reset"
+        eventually refused_often
+    done
     cli config set min-replicas-to-write 0 >"$folder/set"
     ends 'a command whose release got TERM' 0
     lock_is_free || fail 'the lock is still taken after TERM'
