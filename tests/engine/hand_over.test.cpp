@@ -2,6 +2,7 @@
 #include "engine/vocabulary.hpp"
 
 #include <memory>
+#include <stdexcept>
 #include <string>
 #include <system_error>
 #include <vector>
@@ -128,6 +129,27 @@ TEST_F(HandOver, with_a_script_unanswered_detach_fails_until_the_next_lease) {
     eval().fails(errc::unreachable);
     lock->eval_if_held("return 1", {}, {}, ec);
     EXPECT_EQ(lock->detach(), token) << "that one was never sent";
+}
+
+TEST_F(HandOver, an_extension_is_unanswered_if_the_connection_throws) {
+    acquire();
+    redis.expect(extend_to("20000", same_as(token))).meanwhile([] { throw std::runtime_error{"timed out"}; });
+    EXPECT_THROW(lock->extend(20s), std::runtime_error);
+    EXPECT_EQ(lock->detach(ec), "");
+    redis.expect(extend_to("60000", same_as(token))).answers(yes());
+    EXPECT_TRUE(lock->extend(60s));
+    EXPECT_LE(lock->remaining(), 20s) << "the first one may still arrive";
+    redis.expect(del(same_as(token))).answers(yes());
+    lock->release();
+}
+
+TEST_F(HandOver, a_script_is_unanswered_if_the_connection_throws) {
+    acquire();
+    redis.expect_any("EVAL").meanwhile([] { throw std::runtime_error{"timed out"}; });
+    EXPECT_THROW(lock->eval_if_held("return 1"), std::runtime_error);
+    EXPECT_EQ(lock->detach(ec), "");
+    redis.expect(del(same_as(token))).answers(yes());
+    lock->release();
 }
 
 TEST_F(HandOver, nonsense_in_answer_to_an_extension_is_no_answer_either) {

@@ -63,8 +63,8 @@ mistake(validity_from_the_reply redis_lock engine/lease.hpp "hold_.grant(granted
         "hold_.grant(PLANTED(validity_from_the_reply) ? now : granted.sent, now, options_.ttl);")
 mistake(extension_from_the_reply redis_lock engine/lease.hpp "hold_.extend(sent, ttl);"
         "hold_.extend(PLANTED(extension_from_the_reply) ? Clock::now() : sent, ttl);")
-mistake(unanswered_extension_has_failed redis_lock engine/lease.hpp "            hold_.extension_unknown(sent, ttl);\n            if (again) {"
-        "if (PLANTED(unanswered_extension_has_failed)) { hold_.extension_failed(before, true); return false; }\n@TEXT@")
+mistake(unanswered_extension_has_failed redis_lock engine/lease.hpp "was_sent = ec != errc::unreachable;"
+        "was_sent = ec != errc::unreachable && !PLANTED(unanswered_extension_has_failed);")
 mistake(extension_under_way redis_lock engine/hold.hpp "valid_until_ = std::min(before, validity(sent, ttl));"
         "if (!PLANTED(extension_under_way)) { @TEXT@ }")
 mistake(no_drift_allowance redis_lock engine/hold.hpp
