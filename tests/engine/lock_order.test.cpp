@@ -67,6 +67,12 @@ TEST_F(LockOrder, waits_longer_each_round_and_longer_for_the_later_key) {
     EXPECT_EQ(order.stop(), source.get_token());
 }
 
+TEST_F(LockOrder, a_try_after_a_stop_is_a_plain_one) {
+    chase();
+    source.request_stop();
+    EXPECT_EQ(round("a", "b"), 0s);
+}
+
 TEST_F(LockOrder, does_not_wait_for_a_key_that_the_thread_has_never_waited_for) {
     chase();
     EXPECT_EQ(round("a", "c"), 0s);

@@ -51,7 +51,7 @@ public:
         if (taken_.empty() || has(taken_, key) || now - longest > until_) {
             wanted_.clear();
         }
-        if (!has(wanted_, key) || now >= until_) {
+        if (!has(wanted_, key) || now >= until_ || stop_.stop_requested()) {
             return duration::zero();
         }
         const bool is_in_order = std::ranges::all_of(taken_, [key](const std::string& each) { return each < key; });
