@@ -26,7 +26,9 @@ namespace distlock {
 ///   Also have the server close the old connection (CLIENT KILL). Otherwise an attempt that was delayed there can arrive after its undoing, and keep a
 ///   free lock taken for its ttl.
 /// - In a forked child, make a new connection. Otherwise parent and child get each other's replies, and two may own a lock.
-/// - Only one thread at a time uses it. Throw nothing that is not derived from std::exception.
+/// - Only one thread at a time uses it.
+/// - Report failures in `ec`. An exception (only those derived from std::exception are allowed) reaches the lock's caller, even from the overloads
+///   with an `ec`. Without `entrust`, an attempt is then undone only when the lock is used again or destroyed. A repeated release may say `expired`.
 ///
 /// Optional members:
 /// - `std::string_view address() const`: where the server is, for error messages.

@@ -198,6 +198,14 @@ TEST_F(Acquire, what_a_policy_throws_reaches_the_caller_and_leaves_nothing_behin
     EXPECT_FALSE(lock.owns_lock());
 }
 
+TEST_F(Acquire, an_attempt_that_ends_with_an_exception_is_undone) {
+    trusted_pipeline trusted;
+    plain_lock<trusted_pipeline> lock{trusted, "k", {.ttl = 10s}};
+    trusted.expect(set(capture(token))).meanwhile([] { throw std::bad_alloc{}; });
+    EXPECT_THROW(lock.lock(ec), std::bad_alloc);
+    EXPECT_EQ(trusted.entrusted, std::vector{token}) << "the lock may never be used again";
+}
+
 TEST_F(Acquire, lock_on_an_owner_is_a_deadlock_that_is_told_at_once) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     redis.expect(set(capture(token)));
