@@ -65,6 +65,15 @@ TEST_F(Outages, go_on_if_the_next_call_gets_no_answer_either) {
     EXPECT_FALSE(covers(10ms)) << "a far server's answer is not due yet";
 }
 
+TEST_F(Outages, go_on_just_after_a_failed_call_even_if_the_next_answer_is_not_due_yet) {
+    const auto asked = clock::now();
+    manual_clock::advance(3s);
+    it.note(asked, false, errc::unknown_outcome, "first");
+    manual_clock::advance(300ms);
+    lock.since = clock::now() + 400ms; // the last answer before the outage was slow
+    EXPECT_TRUE(covers(200ms));
+}
+
 TEST_F(Outages, are_over_soon_after_the_last_call_that_failed_if_the_next_one_is_answered) {
     const auto asked = clock::now();
     manual_clock::advance(3s);

@@ -85,8 +85,11 @@ public:
                 if (have_calls_failed && failed_at_.load() > lately) {
                     return true;
                 }
-                // After failed calls, the next one's answer shows whether the outage is over.
-                if (unanswered > (have_calls_failed && has_waited ? now : long_ago)) {
+                // After failed calls, the next one's answer shows whether the outage is over. Just after them, wait for it even if it is not due.
+                const bool needs_answer = have_calls_failed && has_waited;
+                const bool has_just_failed = needs_answer && ended - failed_at_.load() < certain_outage;
+                if (unanswered == time_point::max() ||
+                    (!has_just_failed && unanswered > (needs_answer ? now : long_ago))) {
                     return false;
                 }
                 if (now - ended >= shortest_exchange || now - unanswered >= certain_outage) {
