@@ -76,6 +76,16 @@ protected:
     std::unique_ptr<talk> with = std::make_unique<talk>(session{{}, {}, std::make_shared<fake_source>(there)});
 };
 
+// TLS gives one record for each read, too.
+TEST_F(Conversation, a_caller_that_comes_back_late_reads_on_while_replies_have_arrived) {
+    open();
+    there.answer = [](const argv&) { return '+' + std::string(10'000, 'x') + "\r\n"; };
+    ask({"PING"});
+    const auto second = ask({"PING"});
+    waiting_clock::time += 2s;
+    EXPECT_TRUE(wait(second));
+}
+
 // Its address may lead to the next master by now.
 TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_in_a_loop) {
     open();

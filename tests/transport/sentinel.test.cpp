@@ -450,6 +450,23 @@ TEST_P(DistantSentinels, a_master_without_replicas_is_not_left_for_an_older_one)
     }
 }
 
+TEST_P(DistantSentinels, an_answer_does_not_count_if_its_epoch_was_lost_with_a_connection) {
+    name(new_master, 2, sentinels);
+    time_to_reach(new_master);
+    name(old_master, 1, sentinels.first(1));
+    sentinels[1].is_silent = sentinels[2].is_silent = true;
+    sentinels[0].while_sending = [&] { // just after the first of the two questions
+        sentinels[0].while_sending = [&] {
+            sentinels[0].send_error = EPIPE;
+            sentinels[0].while_connecting = [&] { sentinels[0].send_error = 0; };
+        };
+    };
+    lock.drop();
+    for (int i = 0; i < 3; ++i) {
+        EXPECT_NE(who_answers(), old_master);
+    }
+}
+
 TEST_P(DistantSentinels, a_minority_never_leads_back_to_the_old_master) {
     name(new_master, 2, sentinels);
     time_to_reach(new_master);
