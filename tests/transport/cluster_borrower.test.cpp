@@ -291,6 +291,7 @@ TEST_F(ClusterBorrower, leaves_a_master_that_was_replaced_and_only_misses_its_re
         return words[0] == "CLUSTER" ? old_map : "-NOREPLICAS Not enough good replicas to write.\r\n";
     };
     master = 5;
+    EXPECT_FALSE(is_served());
     EXPECT_TRUE(is_served());
 }
 

@@ -198,11 +198,10 @@ private:
         return reply::error(
             "TRYAGAIN the cluster's nodes keep redirecting to each other, or this user may not run ASKING");
     }
-    /// True if the node that gave this reply cannot tell us that its slots have moved: it has refused our login, or may be cut off from its cluster
-    /// or removed from it.
+    /// True if the node that gave this reply cannot tell us that its slots have moved: it has refused our login or, with CLUSTERDOWN, is cut off or
+    /// was removed from its cluster.
     bool may_be_replaced(const reply& answer, const node& by) {
-        return answer.is_error() && (protocol::has_code(answer.text(), "CLUSTERDOWN") ||
-                                     protocol::has_code(answer.text(), "NOREPLICAS") || !at(by).was_sent());
+        return answer.is_error() && (protocol::has_code(answer.text(), "CLUSTERDOWN") || !at(by).was_sent());
     }
     static bool is_refused(const reply& release) noexcept {
         return release.is_error() && protocol::may_release_later(release.text(), {});
@@ -271,7 +270,8 @@ private:
         if (!answer.is_error()) {
             return std::nullopt;
         }
-        if (may_be_replaced(answer, by)) {
+        // A master that is cut off misses its replicas long before it says CLUSTERDOWN.
+        if (may_be_replaced(answer, by) || protocol::has_code(answer.text(), "NOREPLICAS")) {
             here().ask_last(by);
             here().suspect();
         } else if (protocol::has_code(answer.text(), "MOVED")) {
