@@ -124,7 +124,9 @@ TEST(Url, common_mistakes_are_named) {
     EXPECT_NE(complaint("redis://:a,b?cd@h:1").find("a ? as %3F"), std::string::npos);
     EXPECT_NE(complaint("redis://h:1,i:2").find("several hosts"), std::string::npos);
     EXPECT_NE(complaint("redis://h,i").find("several hosts"), std::string::npos);
-    EXPECT_NE(complaint("redis:// h:1").find("has a space"), std::string::npos);
+    for (const std::string blank : {" ", "\t", "\r", "\n"}) {
+        EXPECT_NE(complaint("redis://" + blank + "h:1").find("has a space"), std::string::npos);
+    }
     EXPECT_NE(complaint("redis://bob:a,b@h:x").find("the port is not a number"), std::string::npos);
 }
 

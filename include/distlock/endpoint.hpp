@@ -146,8 +146,9 @@ inline endpoint parse_url(std::string_view url) {
         if (authority.empty()) {
             detail::refuse_url("the host is missing");
         }
-        if (authority.find(' ') != authority.npos) { // in a list of sentinels it would only show when the others fail
-            detail::refuse_url("the host has a space in it");
+        // In a list of sentinels it would only show when the others fail.
+        if (authority.find_first_of(" \t\r\n") != authority.npos) {
+            detail::refuse_url("the host has a space or a line break in it");
         }
         out.host = detail::percent_decoded(authority);
         if (path.size() > 1) {
