@@ -28,6 +28,11 @@ endif()
 set(distlock_distlock_FOUND TRUE)
 set(distlock_compiled_FOUND ${hiredis_FOUND})
 set(distlock_mutex_FOUND ${hiredis_FOUND})
+get_target_property(distlock_mutex_type distlock::mutex TYPE)
+if(distlock_mutex_type STREQUAL SHARED_LIBRARY) # hiredis is linked into it already
+    set(distlock_mutex_FOUND TRUE)
+endif()
+unset(distlock_mutex_type)
 
 foreach(component IN LISTS distlock_FIND_COMPONENTS)
     if(distlock_FIND_REQUIRED_${component} AND NOT distlock_${component}_FOUND)
