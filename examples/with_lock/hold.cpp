@@ -47,15 +47,10 @@ struct reader : distlock::read_write_lock<Conn> {
     }
 };
 
-/// Warns if a with_lock with the same key has started this one: each would wait for the other. So would two readers, if a writer
-/// gets in line between them.
-void warn_of_nesting(const options& chosen) {
+/// True if a with_lock with the same key has started this one.
+bool is_nested(const options& chosen) {
     const char* const around = std::getenv("DISTLOCK_KEY");
-    if (around != nullptr && around == chosen.key && chosen.wait != 0ms) {
-        complain(
-            chosen,
-            "this command is run by a with_lock with the same key: if they use one database, it may wait for ever");
-    }
+    return around != nullptr && around == chosen.key;
 }
 
 /// If stdin, stdout or stderr is closed, a socket would get its number, and then our messages. The command still finds them closed.
@@ -70,6 +65,13 @@ void reserve_standard_streams() {
 /// Returns false if another owner has kept the lock.
 template <class Lock>
 bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
+    // Each would wait for the other. So would two readers, if a writer has got in line between them.
+    if (is_nested(chosen) && chosen.wait != 0ms) {
+        if (std::error_code ec; lock.try_lock_for(0ms, stop, ec)) {
+            return true;
+        }
+        complain(chosen, "this command is run by a with_lock with the same key, which may wait for ever for it to end");
+    }
     if (!chosen.wait) {
         lock.lock(stop);
         return true;
@@ -181,7 +183,6 @@ template <class Lock>
 int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervisor& command,
              const signal_relay& signals) {
     const auto stop = signals.stop_token();
-    warn_of_nesting(chosen);
     bool acquired = false;
     try {
         acquired = acquire(lock, chosen, stop);

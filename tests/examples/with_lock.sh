@@ -89,8 +89,9 @@ exclusion)
     expect 'exit code of one within another' "$code" 1
     expect_part 'its message' "$err" 'may wait for ever'
     run "$with_lock" --shared job -- "$with_lock" --shared job -- true
-    expect 'exit code of a reader within another' "$code" 0
-    expect_part 'its warning, because a writer could come between them' "$err" 'may wait for ever'
+    expect 'exit code and output of a reader within another' "$code$err" 0
+    run "$with_lock" job -- "$with_lock" --wait 20ms --shared job -- true
+    expect_part 'the message of a reader within a writer' "$err" 'may wait for ever'
     ;;
 fair)
     start_server
