@@ -57,7 +57,7 @@ struct pass_options {
 /// else to the one with most time. An observer is told how long they have waited together.
 ///
 /// A running thread may take the free lock before a thread that has waited for less than 2 ms. Otherwise it is first come, first
-/// served. Every thread that gets the lock has at least half of the lease left (see pass_options::need); if less is left, the lease is
+/// served. A lease is passed on only with at least half of it left (see pass_options::need); if less is left, the lease is
 /// released and the thread acquires a new one. With a fencing number or a min_hold, each thread acquires a lease of its own. A
 /// max_hold counts for all threads that pass one lease on, so keep pass_options::longest_run far below it. When it is over,
 /// other processes get the lock, but the threads that share this object still wait until its owner unlocks it.

@@ -11,6 +11,7 @@
 
 /// How a waiter paces its attempts. The first attempt is always made at once; a policy decides what happens
 /// between a busy answer and the next attempt. The caller's deadline shortens any pause.
+/// A policy must not use the lock that calls it.
 namespace distlock::retry {
 
 using std::chrono::milliseconds;
