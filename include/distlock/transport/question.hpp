@@ -58,7 +58,8 @@ struct question {
         script = by;
         if (by != nullptr) {
             script_at = octets.find("$4\r\nEVAL\r\n");
-            octets.erase(script_at, octets.find(by->text, script_at) + by->text.size() - script_at);
+            const auto text_ends = octets.find(by->text, script_at) + by->text.size();
+            octets.erase(script_at, text_ends + end_of_line.size() - script_at);
         }
     }
 
@@ -72,10 +73,11 @@ struct question {
         } else {
             constexpr std::size_t longest_header = 40;
             const auto word = by_hash ? script->sha1 : script->text;
-            const auto length = std::to_string(word.size()); // short enough to need no memory
             out.reserve(start + octets.size() + longest_header + word.size());
-            out.append(octets, 0, script_at).append(by_hash ? "$7\r\nEVALSHA\r\n$" : "$4\r\nEVAL\r\n$");
-            out.append(length).append("\r\n").append(word).append(octets, script_at);
+            out.append(octets, 0, script_at);
+            append_word(out, by_hash ? "EVALSHA" : "EVAL");
+            append_word(out, word);
+            out.append(octets, script_at);
         }
         sent_size = out.size() - start;
         was_sent_by_hash = by_hash;
