@@ -88,8 +88,9 @@ public:
                 // After failed calls, the next one's answer shows whether the outage is over. Just after them, wait for it even if it is not due.
                 const bool needs_answer = have_calls_failed && has_waited;
                 const bool has_just_failed = needs_answer && ended - failed_at_.load() < certain_outage;
-                if (unanswered == time_point::max() ||
-                    (!has_just_failed && unanswered > (needs_answer ? now : long_ago))) {
+                const bool is_asking = unanswered != time_point::max();
+                const bool is_overdue = unanswered <= (needs_answer ? now : long_ago);
+                if (!is_asking || !(is_overdue || has_just_failed)) {
                     return false;
                 }
                 if (now - ended >= shortest_exchange || now - unanswered >= certain_outage) {
