@@ -90,7 +90,6 @@ TEST_F(Voter, says_why_a_reply_is_lost) {
 TEST_F(Voter, sends_the_command_once_it_is_connected) {
     master.connects_in(3ms);
     voter.begin(acquire);
-    EXPECT_FALSE(voter.is_connecting()) << "it has not tried yet";
     voter.go_on(acquire);
     EXPECT_TRUE(voter.is_connecting());
     manual_clock::advance(3ms);

@@ -3,6 +3,7 @@
 
 #include "transport/fake_server.hpp"
 
+#include <distlock/quorum.hpp>
 #include <distlock/redis_lock.hpp>
 
 #include <gtest/gtest.h>
@@ -12,6 +13,8 @@
 #include <cerrno>
 #include <chrono>
 #include <cstddef>
+#include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -19,6 +22,7 @@
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <vector>
 
 namespace distlock::test {
 namespace {
@@ -78,7 +82,9 @@ struct distant_source final : stream_source {
     explicit distant_source(servers_by_port& its)
         : all{its} {}
     std::unique_ptr<stream> make() const override { return std::make_unique<distant_stream>(all); }
-    void wait_any(std::span<stream* const> /*which*/, time_point /*until*/) const override {}
+    void wait_any(std::span<stream* const> /*which*/, time_point until) const override {
+        waiting_clock::time = std::max(waiting_clock::time, until);
+    }
     time_point now() const override { return waiting_clock::now(); }
 
     servers_by_port& all;
@@ -131,11 +137,12 @@ protected:
         }
     }
     /// Sends a command. Returns the port of the server that has answered, or 0.
-    std::size_t who_answers(lease_clock::duration time = 5s) {
+    static std::size_t who_answers_over(auto& transport, lease_clock::duration time = 5s) {
         std::error_code ec;
-        const auto answer = lock.execute(std::array<std::string_view, 1>{"PING"}, waiting_clock::now() + time, ec);
+        const auto answer = transport.execute(std::array<std::string_view, 1>{"PING"}, waiting_clock::now() + time, ec);
         return ec ? 0 : std::stoul(answer.text());
     }
+    std::size_t who_answers(lease_clock::duration time = 5s) { return who_answers_over(lock, time); }
     /// Connects through sentinels at this distance. Then they name the new master while no command is sent.
     void fail_over_during_a_pause(lease_clock::duration distance) {
         for (auto& each : sentinels) {
@@ -145,8 +152,17 @@ protected:
         name(new_master, sentinels);
         waiting_clock::time += 2s;
     }
+    /// Connects to the new master. Then two sentinels, which are near, name the old one, with an earlier epoch.
+    void connect_and_let_near_ones_fall_behind() {
+        name(new_master, 2, sentinels);
+        for (auto& each : sentinels.subspan(1)) {
+            each.round_trip = {};
+        }
+        time_to_reach(new_master);
+        name(old_master, 1, sentinels.subspan(1));
+    }
     /// Sends commands until this server answers, or for 20 s. Returns how many milliseconds that took.
-    auto time_to_reach(std::size_t port) {
+    std::int64_t time_to_reach(std::size_t port) {
         const auto begun = waiting_clock::now();
         while (who_answers() != port && waiting_clock::now() < begun + 20s) {
             waiting_clock::time += 10ms;
@@ -165,6 +181,7 @@ protected:
     const std::stop_token never = stop.get_token();
     connection_type redis{{"redis://s:1", "redis://s:2", "redis://s:3"}, "mymaster", options()};
     connection_type::borrower lock{redis};
+    quorum<connection_type, one_thread_clock> masters{std::vector{std::ref(redis)}};
 };
 INSTANTIATE_TEST_SUITE_P(RoundTrip, DistantSentinels, ::testing::Values(0, 30, 60, 150),
                          ::testing::PrintToStringParamName());
@@ -250,6 +267,20 @@ TEST_P(DistantSentinels, a_command_without_time_does_not_end_the_doubt_after_a_p
 TEST_P(DistantSentinels, a_command_that_can_be_stopped_waits_for_them_as_long_as_any_other) {
     fail_over_during_a_pause(70ms);
     EXPECT_EQ(who_answers(), new_master);
+}
+
+TEST_P(DistantSentinels, a_quorum_waits_for_them_after_a_pause) {
+    fail_over_during_a_pause(70ms);
+    EXPECT_EQ(who_answers_over(masters), new_master);
+}
+
+TEST_P(DistantSentinels, silent_ones_take_100_ms_of_a_quorum_and_half_of_its_time_at_most) {
+    connect();
+    silence(true);
+    waiting_clock::time += 2s;
+    EXPECT_LE(time_taken_by([&] { EXPECT_EQ(who_answers_over(masters), old_master); }), 110ms);
+    waiting_clock::time += 2s;
+    EXPECT_LE(time_taken_by([&] { EXPECT_EQ(who_answers_over(masters, 60ms), old_master); }), 40ms);
 }
 
 TEST_P(DistantSentinels, an_answer_that_came_in_time_counts_although_the_wait_for_another_one_ends_late) {
@@ -382,12 +413,7 @@ TEST_P(DistantSentinels, releases_are_repeated_at_the_same_address_only_after_fa
 }
 
 TEST_P(DistantSentinels, near_ones_that_have_missed_a_failover_do_not_lead_back_to_the_old_master) {
-    name(new_master, 2, sentinels);
-    for (auto& each : sentinels.subspan(1)) {
-        each.round_trip = {};
-    }
-    time_to_reach(new_master);
-    name(old_master, 1, sentinels.subspan(1));
+    connect_and_let_near_ones_fall_behind();
     for (int i = 1; i <= 40; ++i) {
         waiting_clock::time += 300ms;
         if (i % 8 == 0) {
@@ -399,12 +425,7 @@ TEST_P(DistantSentinels, near_ones_that_have_missed_a_failover_do_not_lead_back_
 }
 
 TEST_P(DistantSentinels, an_older_answer_waits_for_the_others_even_if_an_earlier_search_was_given_up) {
-    name(new_master, 2, sentinels);
-    for (auto& each : sentinels.subspan(1)) {
-        each.round_trip = {};
-    }
-    time_to_reach(new_master);
-    name(old_master, 1, sentinels.subspan(1));
+    connect_and_let_near_ones_fall_behind();
     lock.drop();
     for (int i = 0; i < 3; ++i) {
         waiting_clock::time += 5s;
@@ -416,33 +437,25 @@ TEST_P(DistantSentinels, an_older_answer_waits_for_the_others_even_if_an_earlier
 TEST_P(DistantSentinels, the_last_one_that_was_right_is_asked_before_an_older_answer_counts) {
     auto how = options();
     how.sentinels.connect_timeout = 3s; // as with TLS
-    connection_type patient{{"redis://s:1", "redis://s:2", "redis://s:3"}, "mymaster", how};
-    const auto ping = [&] {
-        std::error_code ec;
-        return std::string{
-            patient.execute(std::array<std::string_view, 1>{"PING"}, waiting_clock::now() + 5s, ec).text()};
-    };
+    // Three of five will be out of date, and one hangs.
+    connection_type patient{
+        {"redis://s:1", "redis://s:2", "redis://s:2", "redis://s:2", "redis://s:3"}, "mymaster", how};
     name(new_master, 2, sentinels.first(1));
     sentinels[0].round_trip = {};
     sentinels[2].is_silent = true;
-    EXPECT_EQ(ping(), "5");
+    EXPECT_EQ(who_answers_over(patient), new_master);
     name(old_master, 1, sentinels.subspan(1, 1));
     patient.drop();
     at[new_master].connecting = stream::progress::failed;
     for (int i = 0; i < 4; ++i) {
-        EXPECT_EQ(ping(), "") << i;
+        EXPECT_EQ(who_answers_over(patient), 0U) << i;
     }
     at[new_master].connecting = stream::progress::connected;
-    EXPECT_EQ(ping(), "5");
+    EXPECT_EQ(who_answers_over(patient), new_master);
 }
 
 TEST_P(DistantSentinels, a_master_without_replicas_is_not_left_for_an_older_one) {
-    name(new_master, 2, sentinels);
-    for (auto& each : sentinels.subspan(1)) {
-        each.round_trip = {};
-    }
-    time_to_reach(new_master);
-    name(old_master, 1, sentinels.subspan(1));
+    connect_and_let_near_ones_fall_behind();
     for (int i = 0; i < 40; ++i) {
         waiting_clock::time += i % 4 == 0 ? 3s : 300ms;
         lock.doubt_master();

@@ -86,7 +86,7 @@ public:
         const auto others = std::ranges::count_if(masters_, [](auto& each) { return !each.wants_rest(); });
         const bool may_rest = others < std::ssize(masters_) && std::cmp_greater_equal(others, votes_.needed());
         for (auto& each : masters_) {
-            each.begin(command, may_rest);
+            each.begin(command, may_rest, begun_ + (std::max(deadline, begun_) - begun_) / 2);
         }
     }
     /// Sends and reads as much as possible without waiting. Returns true once the round is over.

@@ -60,8 +60,10 @@ public:
         }
     }
 
-    /// A round begins. With `may_rest`, we do not connect to it if it wants_rest().
-    void begin(const protocol::command& command, bool may_rest = false) {
+    /// A round begins. With `may_rest`, we do not connect to it if it wants_rest(). Until `sure_by`, the command waits for the sentinels of a
+    /// master that may have been replaced.
+    void begin(const protocol::command& command, bool may_rest = false, time_point sure_by = {}) {
+        sure_by_ = protocol::redlock::gives_back(command) ? time_point{} : sure_by; // the next master gets it anyway
         rests_ = may_rest && wants_rest();
         if (entrusts && protocol::redlock::grants(command)) {
             // The connection has the releases of our earlier tokens. A master that stays away must not be owed those of all later ones too.
@@ -78,7 +80,7 @@ public:
 
     /// Sends the command and reads the reply as far as that is possible now.
     void go_on(protocol::command& command) {
-        if (vote_.is == vote::state::to_be_asked) {
+        if (vote_.is == vote::state::to_be_asked && !awaits_sentinels()) {
             send(command);
         }
         while (vote_.is == vote::state::asked && receive(command)) {
@@ -93,10 +95,8 @@ public:
     }
 
     bool is_asked() const noexcept { return vote_.is == vote::state::asked; }
-    /// True if the command could not be sent yet, because the connection is still being made.
-    bool is_connecting() const noexcept {
-        return vote_.is == vote::state::to_be_asked && readiness_ == readiness::later;
-    }
+    /// True if go_on() could not send the command yet, because the connection is still being made or checked.
+    bool is_connecting() const noexcept { return vote_.is == vote::state::to_be_asked; }
     /// For how long earlier rounds have waited for the connection.
     duration waited_for() const noexcept { return waited_for_; }
     /// Until when its vote in this round is waited for.
@@ -138,6 +138,14 @@ public:
     }
 
 private:
+    bool awaits_sentinels() {
+        if constexpr (requires { conn_.awaits_sentinels(); }) {
+            return Clock::now() < sure_by_ && conn_.awaits_sentinels();
+        } else {
+            return false;
+        }
+    }
+
     bool stays_away() {
         if constexpr (requires { conn_.has_failed(); }) {
             return conn_.has_failed();
@@ -306,6 +314,7 @@ private:
     readiness readiness_ = readiness::now; // what the connection said last
     duration waited_for_{0};
     time_point begun_{};      // this round
+    time_point sure_by_{};    // see begin()
     time_point asked_at_{};   // its patience counts from here
     time_point owes_since_{}; // since when it owes us the next reply
     std::uint64_t ticket_ = 0;

@@ -229,6 +229,8 @@ public:
         return is;
     }
     /// See conversation.
+    bool awaits_sentinels() { return may_move() && common().awaits_sentinels(); }
+    /// See conversation.
     bool rests() {
         const bool does = common().rests();
         if (does) {

@@ -53,6 +53,9 @@ public:
     /// next check begins with another one.
     void doubt_master() noexcept { asks_others_ = true; }
 
+    /// True while the first check after a pause has no answer, for 100 ms at most.
+    bool is_in_doubt() const noexcept { return Clock::now() < doubt_until_; }
+
     /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile.
     bool finds_another(lock& guard, time_point until) {
         const auto now = Clock::now();
