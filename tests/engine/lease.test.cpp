@@ -7,6 +7,8 @@
 #include "engine/vocabulary.hpp"
 #include "support/in_a_fork.hpp"
 
+#include "distlock/engine/extension.hpp"
+#include "distlock/engine/handover.hpp"
 #include "distlock/protocol/queued.hpp"
 
 #include <functional>
@@ -152,7 +154,7 @@ TEST_F(BareLease, is_not_released_again_if_the_notice_of_its_loss_has_released_i
 TEST_F(BareLease, an_unlock_keeps_what_the_notice_of_the_loss_has_adopted) {
     grant(*lease);
     manual_clock::advance(10s);
-    owner.once = [this] { lease->adopt("given", ec); };
+    owner.once = [this] { detail::handover{*lease}.adopt("given", ec); };
     redis.expect_any("EVALSHA").answers(reply::array({reply::integer(10'000), reply::integer(0)}));
     lease->unlock();
     EXPECT_TRUE(lease->is_owned());
@@ -214,12 +216,12 @@ TEST_F(BareLease, a_grant_whose_renewal_cannot_start_is_released_at_once) {
 
 TEST_F(BareLease, keeps_no_token_that_it_could_not_adopt) {
     redis.expect_any("EVALSHA").fails(errc::unreachable);
-    EXPECT_FALSE(lease->adopt("given", ec));
+    EXPECT_FALSE(detail::handover{*lease}.adopt("given", ec));
     EXPECT_EQ(lease->last_error(), "\"k\" at script: scripted");
     EXPECT_EQ(lease->token(), "");
     watchdog.fails = true;
     redis.expect_any("EVALSHA").answers(reply::array({reply::integer(10'000), reply::integer(0)}));
-    EXPECT_THROW(lease->adopt("given", ec), std::system_error);
+    EXPECT_THROW(detail::handover{*lease}.adopt("given", ec), std::system_error);
     EXPECT_EQ(lease->token(), "");
 }
 
@@ -238,7 +240,7 @@ TEST_F(BareLease, a_child_registers_anew_with_the_watchdog) {
 
 TEST_F(BareLease, a_child_does_not_have_its_parents_lease_renewed) {
     grant(*lease);
-    EXPECT_EQ(in_a_fork([this] { return lease->extend(10s, ec) || watchdog.watches() ? 1 : 0; }), 0);
+    EXPECT_EQ(in_a_fork([this] { return detail::extension{*lease}.extend(10s, ec) || watchdog.watches() ? 1 : 0; }), 0);
     redis.expect(del("t")).answers(yes());
 }
 

@@ -61,9 +61,9 @@ mistake(waits_too_long redis_lock engine/pacing.hpp "return end_of_pause(now, wa
 # The lease.
 mistake(validity_from_the_reply redis_lock engine/lease.hpp "hold_.grant(granted.sent, now, options_.ttl);"
         "hold_.grant(PLANTED(validity_from_the_reply) ? now : granted.sent, now, options_.ttl);")
-mistake(extension_from_the_reply redis_lock engine/lease.hpp "hold_.extend(sent, ttl);"
+mistake(extension_from_the_reply redis_lock engine/extension.hpp "hold_.extend(sent, ttl);"
         "hold_.extend(PLANTED(extension_from_the_reply) ? Clock::now() : sent, ttl);")
-mistake(unanswered_extension_has_failed redis_lock engine/lease.hpp "was_sent = ec != errc::unreachable;"
+mistake(unanswered_extension_has_failed redis_lock engine/extension.hpp "was_sent = ec != errc::unreachable;"
         "was_sent = ec != errc::unreachable && !PLANTED(unanswered_extension_has_failed);")
 mistake(extension_under_way redis_lock engine/hold.hpp "valid_until_ = std::min(before, validity(sent, ttl));"
         "if (!PLANTED(extension_under_way)) { @TEXT@ }")
@@ -124,7 +124,7 @@ mistake(not_rolled_back redlock engine/acquirer.hpp "if (server_.left_parts() ||
         "if ((!PLANTED(not_rolled_back) && server_.left_parts()) ||")
 mistake(numbers_not_written_back redlock engine/election.hpp "if (!this->protocol_.fenced() && !has_rivals()) {"
         "if (PLANTED(numbers_not_written_back) || (!this->protocol_.fenced() && !has_rivals())) {")
-mistake(a_quorum_ends_a_shortening redlock engine/lease.hpp "if (shortens && server_.is_outstanding()) {"
+mistake(a_quorum_ends_a_shortening redlock engine/extension.hpp "if (shortens && server_.is_outstanding()) {"
         "if (shortens && server_.is_outstanding() && !PLANTED(a_quorum_ends_a_shortening)) {")
 mistake(silence_is_consent redlock engine/voter.hpp "vote_.become(vote::state::no_answer, trouble());"
         "if (PLANTED(silence_is_consent)) { vote_.become(vote::state::yes); vote_.answer = reply::status(\"OK\"); } else { @TEXT@ }")
