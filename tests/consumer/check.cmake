@@ -128,6 +128,22 @@ if(WAY STREQUAL "library")
         message(FATAL_ERROR "it is compiled again")
     endif()
 
+    # A shared library has hiredis linked into it; a static one still needs it. A stand-in saves building both.
+    file(WRITE ${SCRATCH}/alone/CMakeLists.txt [[
+        cmake_minimum_required(VERSION 3.22)
+        project(alone CXX)
+        add_library(distlock::mutex ${KIND} IMPORTED)
+        find_package(distlock COMPONENTS mutex)
+        message("found: ${distlock_FOUND}")
+    ]])
+    foreach(kind IN ITEMS SHARED STATIC)
+        execute_process(COMMAND ${cmake} -S ${SCRATCH}/alone -B ${SCRATCH}/alone/${kind} ${installed} -D KIND=${kind}
+                                -D CMAKE_DISABLE_FIND_PACKAGE_hiredis=ON
+                        OUTPUT_QUIET ERROR_VARIABLE errors_${kind} COMMAND_ERROR_IS_FATAL ANY)
+    endforeach()
+    expect("found: 1" "${errors_SHARED}")
+    expect("libhiredis-dev.*found: 0" "${errors_STATIC}")
+
     file(GLOB_RECURSE package ${SCRATCH}/prefix/distlock-mutex.pc)
     cmake_path(GET package PARENT_PATH folder)
     build_with_pkg_config(distlock-mutex ${folder} -std=c++11 ${CMAKE_CURRENT_LIST_DIR}/mutex.cpp)
