@@ -20,7 +20,6 @@
 #include <iostream>
 #include <stop_token>
 #include <string>
-#include <string_view>
 #include <system_error>
 
 namespace with_lock {
@@ -150,11 +149,9 @@ auto with_lock_of_kind(distlock::pool<>& redis, const options& chosen, distlock:
                                 : use(distlock::redis_lock{redis, chosen.key, wanted});
 }
 
-/// Releases a lease that no lock object holds. The supervisor calls this when the process that had the lock was killed.
-void release_token(const options& chosen, const char* token, distlock::lease_clock::duration held) {
-    // adopt() counts it from now.
-    const auto min_hold = std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held));
-    auto redis = connections_for(chosen);
+/// Releases a lease through a new lock object. `min_hold` counts from now.
+void release_token(distlock::pool<>& redis, const options& chosen, const std::string& token,
+                   std::chrono::milliseconds min_hold) {
     with_lock_of_kind(redis, chosen, {.ttl = chosen.ttl, .min_hold = min_hold}, [&](auto lock) {
         bool is_ours = false;
         const auto adopt_and_release = [&] {
@@ -171,12 +168,11 @@ void release_token(const options& chosen, const char* token, distlock::lease_clo
     });
 }
 
-/// Tries once, through a second lock object. If that fails, the first one still has the lease, and can release it as usual.
-bool release_without_min_hold(distlock::pool<>& redis, const options& chosen, std::string_view token) {
-    return with_lock_of_kind(redis, chosen, {.ttl = chosen.ttl, .give_up_after = 1s}, [&](auto lock) {
-        std::error_code ec;
-        return lock.adopt(std::string{token}, ec) && lock.release(ec) == distlock::release_outcome::released;
-    });
+/// The supervisor calls this when the process that had the lock was killed.
+void release_orphan(const options& chosen, const char* token, distlock::lease_clock::duration held) {
+    auto redis = connections_for(chosen);
+    release_token(redis, chosen, token,
+                  std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held)));
 }
 
 template <class Lock>
@@ -222,8 +218,9 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         return code;
     }
     const int code = command.wait();
-    if (last == last_word::not_run && chosen.min_hold > 0ms && release_without_min_hold(redis, chosen, lock.token())) {
-        return code; // another machine may be able to run it
+    if (last == last_word::not_run && chosen.min_hold > 0ms) { // another machine may be able to run it
+        release_token(redis, chosen, std::string{lock.token()}, 0ms);
+        return code;
     }
     const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
     const auto outcome = release(lock);
@@ -243,7 +240,7 @@ int hold(const options& chosen) {
     std::signal(SIGCHLD, SIG_DFL); // while it is ignored, waitpid() returns no exit codes
     reserve_standard_streams();
     auto redis = connections_for(chosen);
-    supervisor command{chosen, release_token}; // before there are threads
+    supervisor command{chosen, release_orphan}; // before there are threads
     const signal_relay signals{command};
     distlock::watchdog watchdog{redis};
     const distlock::lock_options wanted{

@@ -64,6 +64,14 @@ listener=(perl "$folder/listener" "$folder/supervisor")
 # "${sleeper[@]}": writes $folder/begun and sleeps. A shell that starts sleep(1) can miss a Ctrl-C that comes just then.
 sleeper=(perl -e 'open my $file, ">", shift; syswrite $file, "\n"; sleep 30' "$folder/begun")
 
+# What is started from now on cannot write its messages, until somebody reads from descriptor 8.
+block_stderr() {
+    rm "$folder/err"
+    mkfifo "$folder/err"
+    exec 8<>"$folder/err"
+    dd if=/dev/zero of="$folder/err" bs=4096 oflag=nonblock 2>"$folder/dd" || true # until the pipe is full
+}
+
 # A terminal: what is written to descriptor 9 is typed there.
 open_terminal() {
     mkfifo "$folder/keys"
@@ -514,10 +522,7 @@ others)
 full_stderr)
     # The command is ended even if nobody reads our messages.
     start_server
-    rm "$folder/err"
-    mkfifo "$folder/err"
-    exec 8<>"$folder/err"
-    dd if=/dev/zero of="$folder/err" bs=4096 oflag=nonblock 2>"$folder/dd" || true # until the pipe is full
+    block_stderr
     for victim in lock supervisor; do
         start_stubborn 4
         if [[ $victim == lock ]]; then cli del job >"$folder/del"; else kill -KILL "$(<"$folder/supervisor")"; fi
@@ -571,6 +576,19 @@ blip)
     cli config set min-replicas-to-write 0 >"$folder/set"
     ends 'a command whose release got TERM' 0
     lock_is_free || fail 'the lock is still taken after TERM'
+
+    # Nor does --min-hold count then for a command that could not be started. Its message holds it up until the server refuses.
+    block_stderr
+    start --min-hold 1h --ttl 1h job -- "$folder/no-such-command"
+    is_taken() { ! lock_is_free; }
+    eventually is_taken
+    cli config resetstat >"$folder/reset"
+    cli config set min-replicas-to-write 1 >"$folder/set"
+    head -c 4096 <&8 >"$folder/read"
+    eventually refused_often
+    cli config set min-replicas-to-write 0 >"$folder/set"
+    eventually gone "$pid"
+    lock_is_free || fail 'the lock is still taken after a command that was not found'
     ;;
 unnoticed)
     # The command has ended before anybody noticed.
