@@ -43,12 +43,14 @@ TEST_F(Outages, count_if_they_last_for_three_quarters_of_a_wait_and_20_ms_or_for
 }
 
 TEST_F(Outages, may_consist_of_several_calls_but_not_of_one_that_failed_long_ago) {
-    it.note(clock::now(), false, errc::refused, "first");
+    const auto first = clock::now();
+    it.note(first, false, errc::refused, "first");
     manual_clock::advance(300ms);
     EXPECT_FALSE(covers(400ms));
+    clock::sleep_until(first + 600ms, {});
     it.note(clock::now(), false, errc::refused, "second");
-    EXPECT_TRUE(covers(400ms));
-    EXPECT_FALSE(covers(404ms));
+    EXPECT_TRUE(covers(800ms));
+    EXPECT_FALSE(covers(804ms));
     EXPECT_TRUE(it.describe().starts_with("second: "));
     it.note(clock::now(), false, {}, {});
     EXPECT_FALSE(covers(400ms));
@@ -72,6 +74,20 @@ TEST_F(Outages, go_on_just_after_a_failed_call_even_if_the_next_answer_is_not_du
     manual_clock::advance(300ms);
     lock.since = clock::now() + 400ms; // the last answer before the outage was slow
     EXPECT_TRUE(covers(200ms));
+}
+
+TEST_F(Outages, go_on_between_two_calls) {
+    const auto asked = clock::now();
+    manual_clock::advance(3s);
+    it.note(asked, false, errc::unreachable, "first");
+    manual_clock::advance(150ms);
+    struct about_to_ask {
+        lease_clock::time_point unanswered_since() const noexcept {
+            return clock::now() < asks_at ? asks_at.max() : asks_at;
+        }
+        lease_clock::time_point asks_at = clock::now() + 20ms;
+    };
+    EXPECT_TRUE(it.covers_wait(about_to_ask{}, clock::now() - 200ms, true, {}));
 }
 
 TEST_F(Outages, are_over_soon_after_the_last_call_that_failed_if_the_next_one_is_answered) {

@@ -85,16 +85,16 @@ public:
                 if (have_calls_failed && failed_at_.load() > lately) {
                     return true;
                 }
-                // After failed calls, the next one's answer shows whether the outage is over. Just after them, wait for it even if it is not due.
+                // After failed calls, the next one's answer shows whether the outage is over. Just after them, wait for it even if it is not due,
+                // or not asked for yet.
                 const bool needs_answer = have_calls_failed && has_waited;
                 const bool has_just_failed = needs_answer && ended - failed_at_.load() < certain_outage;
-                const bool is_asking = unanswered != time_point::max();
                 const bool is_overdue = unanswered <= (needs_answer ? now : long_ago);
-                if (!is_asking || !(is_overdue || has_just_failed)) {
+                if (!is_overdue && !has_just_failed) {
                     return false;
                 }
                 if (now - ended >= shortest_exchange || now - unanswered >= certain_outage) {
-                    return true;
+                    return unanswered != time_point::max();
                 }
                 Clock::sleep_until(now + moment, stop);
             }
