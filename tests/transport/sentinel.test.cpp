@@ -409,6 +409,7 @@ TEST_P(DistantSentinels, releases_are_repeated_at_the_same_address_only_after_fa
         waiting_clock::time += 500ms;
         who_answers();
     }
+    EXPECT_EQ(std::ranges::count(at[old_master].heard, resp::argv{"RELEASE"}), 3);
     EXPECT_EQ(releases_after_reconnecting(), 3);
 }
 

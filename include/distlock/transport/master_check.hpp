@@ -129,7 +129,8 @@ private:
         }
         no_waiting_until_ = {};
         if (is_same(*found.master, master_)) {
-            return false;
+            return epoch_ &&
+                   found.epoch > epoch_; // another one was the master meanwhile, and may have missed our releases
         }
         // The sentinel may be out of date if we have left the master for this server before, and came back.
         if (is_same(*found.master, left_for_) && !asks_others) {
