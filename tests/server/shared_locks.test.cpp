@@ -28,6 +28,7 @@
 #include <shared_mutex>
 #include <stop_token>
 #include <string>
+#include <string_view>
 #include <system_error>
 #include <thread>
 #include <vector>
@@ -121,6 +122,51 @@ TEST_F(ReadWriteLock, what_a_reader_holds_can_be_asked_handed_over_and_guarded) 
     std::error_code ec;
     heir.eval_if_held("return 7", {}, {}, ec);
     EXPECT_EQ(ec, errc::not_held);
+}
+
+TEST_F(ReadWriteLock, a_guard_that_lacks_a_right_says_so_and_keeps_the_lease) {
+    read_write_lock reader{redis, "k", ten_seconds};
+    reader.lock_shared();
+    for (const auto* const right : {"-get", "-zscore"}) {
+        ask({"ACL", "SETUSER", "default", right});
+        std::error_code ec;
+        EXPECT_TRUE(reader.eval_if_held("return 7", {}, {}, ec).is_error()) << right;
+        ask({"ACL", "SETUSER", "default", "+@all"});
+        EXPECT_TRUE(reader.owns_lock()) << right;
+    }
+}
+
+/// A reader's unlock() is refused, over a connection that does not repeat releases.
+class RefusedReader : public SharedLocks {
+protected:
+    struct without_entrust : private hiredis_connection::borrower {
+        using base = hiredis_connection::borrower;
+        using base::base, base::execute, base::send, base::receive, base::sent, base::received;
+    };
+
+    void lock_and_unlock(read_write_lock<without_entrust>& reader) {
+        reader.lock_shared();
+        ask({"CONFIG", "SET", "min-replicas-to-write", "1"});
+        reader.unlock_shared();
+        std::error_code ec; // over the same stream, so that it comes behind the release
+        redis.execute(std::array<std::string_view, 4>{"CONFIG", "SET", "min-replicas-to-write", "0"},
+                      lease_clock::now() + 1min, ec);
+    }
+
+    without_entrust own{redis};
+};
+
+TEST_F(RefusedReader, is_released_when_it_reads_again) {
+    read_write_lock reader{own, "k", ten_seconds};
+    lock_and_unlock(reader);
+    reader.lock_shared();
+    EXPECT_EQ(ask({"ZCARD", "k"}), reply::integer(1));
+}
+
+TEST_F(RefusedReader, is_released_when_it_writes_even_with_a_min_hold) {
+    read_write_lock reader{own, "k", {.ttl = 1h, .min_hold = 300ms}};
+    lock_and_unlock(reader);
+    EXPECT_TRUE(reader.try_lock_for(5s));
 }
 
 TEST_F(ReadWriteLock, who_has_left_with_a_min_hold_is_not_taken_for_a_holder) {

@@ -52,9 +52,10 @@ private:
     static constexpr std::string_view guard =
         "do local locks, token = table.remove(ARGV, 1), table.remove(ARGV, 1) for _ = 1, tonumber(locks) do "
         "local lock = table.remove(KEYS, 1) local held = redis.pcall('get', lock) "
-        "if type(held) == 'table' then local ends = redis.pcall('zscore', lock, token) "
-        "if type(ends) ~= 'table' then local time = redis.call('time') "
-        "held = ends and ends - time[1] * 1000 >= math.floor(time[2] / 1000) and token end end "
+        "if type(held) == 'table' then if not held.err:find('WRONGTYPE') then return held end "
+        "local ends = redis.pcall('zscore', lock, token) if type(ends) ~= 'table' then local time = redis.call('time') "
+        "held = ends and ends - time[1] * 1000 >= math.floor(time[2] / 1000) and token "
+        "elseif not ends.err:find('WRONGTYPE') then return ends end end "
         "if held ~= token then "
         "return redis.error_reply(held and 'DISTLOCKNOTHELD taken' or 'DISTLOCKNOTHELD expired') end end end ";
 
