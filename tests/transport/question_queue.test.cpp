@@ -10,6 +10,7 @@
 #include <array>
 #include <chrono>
 #include <cstddef>
+#include <cstdint>
 #include <initializer_list>
 #include <memory>
 #include <span>
@@ -74,6 +75,58 @@ TEST_F(QuestionQueue, answers_belong_to_the_oldest_question) {
     EXPECT_TRUE(hear(reply::string("2")));
     EXPECT_EQ(second->answer, reply::string("2"));
     EXPECT_TRUE(all.empty());
+}
+
+TEST_F(QuestionQueue, a_large_release_is_given_up_if_it_ends_one_connection_after_another) {
+    const auto large = ask({"EVAL", "text", "1", std::string(70'000, 'k')}, true);
+    release();
+    for (int i = 0; i < 5; ++i) { // time-outs do not count
+        send();
+        set_clock::time += 1min;
+        break_stream();
+    }
+    for (int i = 0; i < 3; ++i) {
+        EXPECT_GT(send().size(), 70'000U) << i;
+        break_stream();
+    }
+    EXPECT_TRUE(large->is_free());
+    for (int i = 0; i < 5; ++i) {
+        EXPECT_TRUE(send().ends_with("$1\r\nk\r\n")) << i;
+        break_stream();
+    }
+}
+
+TEST_F(QuestionQueue, a_large_release_outlasts_a_balancer_that_has_no_server) {
+    ask({"EVAL", "text", "1", std::string(70'000, 'k')}, true);
+    for (std::uint64_t stream = 1; stream < 9; ++stream) {
+        all.note_gone(all.next_octets(stream, true, {}).size()); // no login is ever answered
+        break_stream();
+    }
+    EXPECT_GT(send().size(), 70'000U);
+}
+
+TEST_F(QuestionQueue, many_refused_releases_take_turns_until_the_server_takes_one) {
+    const auto answer_all = [this](const reply& with) {
+        int count = 0;
+        for (send(); all.oldest() != nullptr; send()) {
+            hear(with);
+            ++count;
+        }
+        return count;
+    };
+    const auto refusal = reply::error("NOREPLICAS Not enough good replicas to write.");
+    for (int i = 0; i < 100; ++i) {
+        release();
+    }
+    EXPECT_EQ(answer_all(refusal), 100);
+    set_clock::time += 101ms;
+    all.repeat_refused(set_clock::now());
+    all.repeat_refused(set_clock::now());
+    EXPECT_EQ(answer_all(refusal), 32);
+    set_clock::time += 101ms;
+    all.repeat_refused(set_clock::now());
+    EXPECT_EQ(answer_all(reply::integer(0)), 100);
+    EXPECT_FALSE(all.has_unsent());
 }
 
 TEST_F(QuestionQueue, more_than_was_asked_for_is_no_answer) {

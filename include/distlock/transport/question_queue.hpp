@@ -65,10 +65,15 @@ public:
 
     // ---- sending
 
-    /// Queues all releases again that the server has refused, if the last of them was sent more than 100 ms ago.
+    /// Queues releases again that the server has refused, if the last of them was sent more than 100 ms ago. An outage can leave thousands, so they
+    /// take turns until the server accepts one.
     void repeat_refused(time_point now) noexcept {
+        constexpr int most = 32;
         if (now - refused_at_ > between_repetitions) {
-            unsent_.append(std::move(refused_));
+            for (int i = 0; i < most && !refused_.empty(); ++i) {
+                unsent_.push_back(refused_.take_first());
+            }
+            refused_at_ = refused_.empty() ? refused_at_ : now;
         }
     }
 
@@ -131,7 +136,9 @@ public:
             unsent_.push_back(std::move(whose));
             return true;
         }
-        if (whose->is_release ? whose->coming.is_integer(1) : whose->takes_a_lock && !whose->coming.is_error()) {
+        const bool is_second_try = whose->is_settled();
+        if (!whose->coming.is_error() &&
+            (whose->is_release ? whose->coming.is_integer(1) || is_second_try : whose->takes_a_lock)) {
             note_write(now);
         }
         if (whose->is_release) {
@@ -200,7 +207,7 @@ public:
         const bool is_nonsense = ec == errc::protocol; // only the oldest got the invalid reply; the others got none
         while (!asked_.empty()) {
             auto each = asked_.take_first();
-            if (each->is_release) {
+            if (each->is_release && !is_too_large(*each)) {
                 // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
                 each->settle(ec, why, monitor_);
                 allow_for_size(*each);
@@ -298,6 +305,15 @@ private:
         }
     }
 
+    /// Called for a release whose connection has broken. A server closes the connection if a command exceeds one of its limits, such as
+    /// maxmemory-clients (redis.conf). To repeat that one for ever would keep all other commands from the server.
+    static bool is_too_large(question_type& unanswered) noexcept {
+        constexpr std::size_t large = 65'536;
+        constexpr std::uint32_t most_cuts = 3;
+        return unanswered.octets.size() >= large && Clock::now() - unanswered.sent_at < unanswered.patience &&
+               ++unanswered.cuts == most_cuts;
+    }
+
     /// A slow network may need longer than the time-out for the release of a large multi_lock, which would then break every connection in turn.
     /// But more patience also delays the notice of a dead connection, so it is limited by the size.
     static void allow_for_size(question_type& unanswered) noexcept {
@@ -320,7 +336,7 @@ private:
         constexpr std::size_t enough = 65'536;
         while (!unsent_.empty() && out_.size() < enough) {
             auto next = unsent_.take_first();
-            if (only_releases && !next->is_release) {
+            if (only_releases && (!next->is_release || next->cuts > 0)) { // only a real server's cuts should count
                 waiting.push_back(std::move(next));
                 continue;
             }
