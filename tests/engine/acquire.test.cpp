@@ -206,6 +206,20 @@ TEST_F(Acquire, an_attempt_that_ends_with_an_exception_is_undone) {
     EXPECT_EQ(trusted.entrusted, std::vector{token}) << "the lock may never be used again";
 }
 
+TEST_F(Acquire, an_undo_that_ends_with_an_exception_is_left_to_the_connection) {
+    trusted_pipeline trusted;
+    trusted.sends_at_once = true;
+    plain_lock<trusted_pipeline> lock{trusted, "k", {.ttl = 10s}};
+    trusted.expect(set(capture(token))).fails(errc::unknown_outcome);
+    trusted.expect(del(any())).meanwhile([&] {
+        trusted.sends_at_once = false;
+        trusted.entrusted.clear();
+        throw std::bad_alloc{};
+    });
+    EXPECT_THROW(lock.lock(ec), std::bad_alloc);
+    EXPECT_EQ(trusted.entrusted, std::vector{token});
+}
+
 TEST_F(Acquire, lock_on_an_owner_is_a_deadlock_that_is_told_at_once) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     redis.expect(set(capture(token)));

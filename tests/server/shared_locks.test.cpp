@@ -163,6 +163,15 @@ TEST_F(RefusedReader, is_released_when_it_reads_again) {
     EXPECT_EQ(ask({"ZCARD", "k"}), reply::integer(1));
 }
 
+TEST_F(RefusedReader, is_released_when_it_adopts_another_lease) {
+    read_write_lock giver{redis, "k", ten_seconds};
+    giver.lock_shared();
+    read_write_lock reader{own, "k", ten_seconds};
+    lock_and_unlock(reader);
+    EXPECT_TRUE(reader.adopt(giver.detach()));
+    EXPECT_EQ(ask({"ZCARD", "k"}), reply::integer(1));
+}
+
 TEST_F(RefusedReader, is_released_when_it_writes_even_with_a_min_hold) {
     read_write_lock reader{own, "k", {.ttl = 1h, .min_hold = 300ms}};
     lock_and_unlock(reader);

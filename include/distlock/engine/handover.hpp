@@ -96,9 +96,12 @@ private:
                 adopted.what = Protocol::compared(answer);
             }
         }
-        const auto now = Clock::now();
         switch (adopted.what) {
         case protocol::verdict::yes:
+            lease_.releases().forgive(lease_.token());
+            if (lease_.is_shared()) { // our own last lease may be there too
+                lease_.pay_debts(lease_.io_deadline());
+            }
             break;
         case protocol::verdict::refused:
             lease_.fail_with(answer, again, ec);
@@ -110,11 +113,12 @@ private:
         default:
             // The lease is over. But it may have left some of several keys, or a key on a minority of the masters.
             if (exchange<Conn>::asks_several || lease_.protocol().locks(lease_.key()).size() > 1) {
-                lease_.owe_token(now);
+                lease_.owe_token(Clock::now());
             }
             lease_.pay_debts(lease_.io_deadline()); // also what our own last lease has left
             return false;
         }
+        const auto now = Clock::now();
         if (now >= validity(sent, lease_.options().ttl)) {
             lease_.fail(errc::lease_too_short, complaint_about_late_grant, ec);
             return false;
