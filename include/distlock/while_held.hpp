@@ -20,7 +20,8 @@ namespace distlock {
 /// (watchdog.hpp). Without one the lease is not renewed, and its loss is noticed only when a member of the lock is called.
 ///
 /// Returns true if `work` has run and the lease lasted until it was done. Returns false if a stop was requested before
-/// the lock was acquired, or if the lease was lost; lock.lost() says why. Throws what lock.lock() and `work` throw.
+/// the lock was acquired, or if the lease was lost; lock.lost() says why, unless another thread has a process_lock
+/// by then. Throws what lock.lock() and `work` throw.
 template <class Lock, std::invocable<std::stop_token> Work>
 bool while_held(Lock& lock, const std::stop_token& stop, Work&& work) {
     if (stop.stop_requested()) { // an inner level of a recursive_lock would not look at it
