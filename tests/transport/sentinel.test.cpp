@@ -212,6 +212,18 @@ TEST_P(DistantSentinels, a_silent_one_does_not_hold_up_the_others) {
     EXPECT_LE(time_to_reach(old_master), 50 + 5 * GetParam());
 }
 
+TEST_P(DistantSentinels, silent_ones_do_not_use_up_the_time_of_one_search_after_another) {
+    auto how = options();
+    how.master.connect_timeout = 200ms;
+    connection_type hasty{{"redis://s:1", "redis://s:2", "redis://s:3"}, "mymaster", how};
+    sentinels[0].is_silent = sentinels[1].is_silent = true;
+    std::size_t reached = 0;
+    for (int i = 0; i < 6 && reached == 0; ++i) {
+        reached = who_answers_over(hasty);
+    }
+    EXPECT_EQ(reached, old_master);
+}
+
 TEST_P(DistantSentinels, a_near_one_that_is_wrong_does_not_drown_out_the_others) {
     sentinels[0].round_trip = 0ms;
     name(new_master, sentinels.subspan(1));
