@@ -77,6 +77,14 @@ TEST_F(QuestionQueue, answers_belong_to_the_oldest_question) {
     EXPECT_TRUE(all.empty());
 }
 
+TEST_F(QuestionQueue, an_undo_that_is_still_being_sent_does_not_count_among_the_needless_octets) {
+    ask({"SET", "k", "token"})->takes_a_lock = true;
+    const auto attempt = send().size();
+    release();
+    send(0);
+    EXPECT_EQ(all.needless_octets(), attempt) << "the system would never have so many to discard";
+}
+
 TEST_F(QuestionQueue, a_large_release_is_given_up_if_it_ends_one_connection_after_another) {
     const auto large = ask({"EVAL", "text", "1", std::string(70'000, 'k')}, true);
     release();

@@ -56,7 +56,7 @@ public:
     /// True while the first check after a pause has no answer, for 100 ms at most.
     bool is_in_doubt() const noexcept { return Clock::now() < doubt_until_; }
 
-    /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile.
+    /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile. Returns true if we have to connect again.
     bool finds_another(lock& guard, time_point until) {
         const auto now = Clock::now();
         until = std::min(session_.source().halfway_to(until), now + longest); // the command needs time too
@@ -129,8 +129,8 @@ private:
         }
         no_waiting_until_ = {};
         if (is_same(*found.master, master_)) {
-            return epoch_ &&
-                   found.epoch > epoch_; // another one was the master meanwhile, and may have missed our releases
+            // After a failover and back, it may have copied keys from a server that has missed our releases.
+            return epoch_ && found.epoch > epoch_;
         }
         // The sentinel may be out of date if we have left the master for this server before, and came back.
         if (is_same(*found.master, left_for_) && !asks_others) {

@@ -187,7 +187,7 @@ public:
             }
             count += count > 0 || each->takes_a_lock ? each->sent_size : 0;
         }
-        return count;
+        return count - std::min(count, out_.size() - gone_); // another thread may be about to send the undo
     }
 
     /// Called when the connection has broken. Returns true if the server may still carry out some of what was sent.
@@ -211,6 +211,7 @@ public:
                 // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
                 each->settle(ec, why, monitor_);
                 allow_for_size(*each);
+                each->octets.shrink_to_fit(); // an outage can leave thousands
                 each->sent_at = {};
                 releases.push_back(std::move(each));
             } else {
