@@ -57,6 +57,7 @@ TEST(ServerErrors, are_recognised_where_a_script_has_met_them) {
     EXPECT_EQ(remedy_for(before + "READONLY You can't write against a read only replica."), remedy::reconnect);
     EXPECT_TRUE(has_code(before + "NOREPLICAS Not enough good replicas to write.", "NOREPLICAS"));
     EXPECT_TRUE(has_code("ERR Error running script (call to f_88): @user_script:24: WRONGTYPE Operation", "WRONGTYPE"));
+    EXPECT_TRUE(has_code(before + "READONLY no (b refuses: " + before + "OOM no)", "READONLY")) << "a quorum's table";
     EXPECT_EQ(remedy_for("ERR Error running script (call to f_88): @user_script:2: 7"), remedy::report);
 }
 
