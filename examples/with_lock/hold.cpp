@@ -66,10 +66,14 @@ template <class Lock>
 bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
     // Each would wait for the other. So would two readers, if a writer has got in line between them.
     if (is_nested(chosen) && chosen.wait != 0ms) {
-        if (std::error_code ec; lock.try_lock_for(0ms, stop, ec)) {
+        std::error_code ec;
+        if (lock.try_lock_for(0ms, stop, ec)) {
             return true;
         }
-        complain(chosen, "this command is run by a with_lock with the same key, which may wait for ever for it to end");
+        if (!ec) {
+            complain(chosen, "this command is run by a with_lock with the same key: if they use one database, they may "
+                             "wait for ever");
+        }
     }
     if (!chosen.wait) {
         lock.lock(stop);

@@ -58,7 +58,8 @@ Send TERM to the first process: the second, which is the command's parent, ignor
 
 If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt
 before it exits. Another signal ends that. It repeats a release for 5 s, whatever signals it gets;
-if the server hangs, the last try takes up to 6 s more, or 10 s with TLS.
+if the server hangs, the last try takes up to 6 s more, or 10 s with TLS. Ctrl-C meanwhile does not
+change the exit status.
 
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free

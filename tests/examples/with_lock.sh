@@ -96,6 +96,8 @@ exclusion)
     run "$with_lock" job -- "$with_lock" --wait 20ms job -- true
     expect 'exit code of one within another' "$code" 1
     expect_part 'its message' "$err" 'may wait for ever'
+    run "$with_lock" job -- "$with_lock" --url "unix://$folder/nothing" --wait 20ms job -- true
+    [[ $err != *'may wait for ever'* ]] || fail 'a server that is down was taken for the outer with_lock'
     run "$with_lock" --shared job -- "$with_lock" --shared job -- true
     expect 'exit code and output of a reader within another' "$code$err" 0
     run "$with_lock" job -- "$with_lock" --wait 20ms --shared job -- true
