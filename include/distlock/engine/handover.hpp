@@ -43,7 +43,7 @@ public:
             return {};
         }
         hold_.end();
-        return std::exchange(lease_.token(), {});
+        return std::exchange(token_, {});
     }
 
     /// As detach(), but nobody takes the lease over, so it does not matter what is unanswered.
@@ -57,10 +57,10 @@ public:
     bool adopt(std::string given, std::error_code& ec) {
         ec.clear();
         lease_.owe_leftovers();
-        lease_.token() = std::move(given);
+        token_ = std::move(given);
         const bool adopted = take_over(ec);
         if (!adopted) {
-            lease_.token().clear(); // we did not take the lease over, so we must not release it
+            token_.clear(); // we did not take the lease over, so we must not release it
         }
         return adopted;
     }
@@ -68,7 +68,7 @@ public:
 private:
     bool take_over(std::error_code& ec) {
         protocol::command command;
-        lease_.protocol().adopt(command, lease_.key(), lease_.token(), lease_.options().ttl);
+        lease_.protocol().adopt(command, lease_.key(), token_, lease_.options().ttl);
         auto sent = Clock::now();
         auto answer = server_.call(command, lease_.io_deadline(), ec);
         const bool again = ec && ec != errc::unreachable;
@@ -86,7 +86,7 @@ private:
             // The number is the highest of several counters. The next owner's is only higher if a quorum knows this one.
             if (adopted.what == protocol::verdict::yes && lease_.protocol().fenced()) {
                 protocol::command confirmation;
-                lease_.protocol().confirm_adopted(confirmation, lease_.key(), lease_.token(), lease_.options().ttl,
+                lease_.protocol().confirm_adopted(confirmation, lease_.key(), token_, lease_.options().ttl,
                                                   adopted.fence);
                 answer = server_.call(confirmation, lease_.io_deadline(), ec);
                 if (ec) {
@@ -98,7 +98,7 @@ private:
         }
         switch (adopted.what) {
         case protocol::verdict::yes:
-            lease_.releases().forgive(lease_.token());
+            lease_.releases().forgive(token_);
             if (lease_.is_shared()) { // our own last lease may be there too
                 lease_.pay_debts(lease_.io_deadline());
             }
@@ -129,6 +129,7 @@ private:
 
     lease_type& lease_;
     hold& hold_ = lease_.its_hold();
+    std::string& token_ = lease_.token();
     exchange<Conn>& server_ = lease_.server();
 };
 
