@@ -8,6 +8,7 @@
 #include <gtest/gtest.h>
 
 #include <chrono>
+#include <functional>
 #include <stop_token>
 
 namespace distlock::test {
@@ -76,18 +77,28 @@ TEST_F(Outages, go_on_just_after_a_failed_call_even_if_the_next_answer_is_not_du
     EXPECT_TRUE(covers(200ms));
 }
 
-TEST_F(Outages, go_on_between_two_calls) {
-    const auto asked = clock::now();
-    manual_clock::advance(3s);
-    it.note(asked, false, errc::unreachable, "first");
-    manual_clock::advance(150ms);
-    struct about_to_ask {
-        lease_clock::time_point unanswered_since() const noexcept {
-            return clock::now() < asks_at ? asks_at.max() : asks_at;
-        }
-        lease_clock::time_point asks_at = clock::now() + 20ms;
+TEST_F(Outages, go_on_after_a_call_has_returned_only_if_it_turns_out_to_have_failed) {
+    struct between_questions {
+        lease_clock::time_point unanswered_since() const { return step(); }
+        std::function<lease_clock::time_point()> step;
     };
-    EXPECT_TRUE(it.covers_wait(about_to_ask{}, clock::now() - 200ms, true, {}));
+    const auto asked = clock::now();
+    for (const bool has_failed : {false, true}) {
+        manual_clock::advance(3s);
+        it.note(asked, false, errc::unreachable, "first");
+        manual_clock::advance(150ms);
+        const auto goes_on_at = clock::now() + 20ms;
+        const between_questions other{[&] {
+            if (clock::now() < goes_on_at) {
+                return lease_clock::time_point::max();
+            }
+            if (has_failed) {
+                it.note(asked, false, errc::unreachable, "second");
+            }
+            return clock::now(); // the next question
+        }};
+        EXPECT_EQ(it.covers_wait(other, clock::now() - 200ms, true, {}), has_failed);
+    }
 }
 
 TEST_F(Outages, are_over_soon_after_the_last_call_that_failed_if_the_next_one_is_answered) {

@@ -79,14 +79,16 @@ public:
             const auto long_ago = std::clamp(begun + (ended - begun) / 4, ended - certain_outage,
                                              ended - (has_waited ? shortest_outage : certain_outage));
             const auto lately = has_waited ? std::max(long_ago, ended - shortest_exchange) : long_ago;
+            bool has_returned = false; // a call or a question; then only a failure that is noted counts
             for (auto now = ended; !stop.stop_requested(); now = Clock::now()) {
                 const auto unanswered = lock.unanswered_since();
+                has_returned = has_returned || unanswered == time_point::max();
                 const bool have_calls_failed = failing_since_.load() <= long_ago;
                 if (have_calls_failed && failed_at_.load() > lately) {
                     return true;
                 }
                 // After failed calls, the next one's answer shows whether the outage is over. Just after them, wait for it even if it is not due,
-                // or not asked for yet.
+                // or has come and is not noted yet.
                 const bool needs_answer = have_calls_failed && has_waited;
                 const bool has_just_failed = needs_answer && ended - failed_at_.load() < certain_outage;
                 const bool is_overdue = unanswered <= (needs_answer ? now : long_ago);
@@ -94,7 +96,7 @@ public:
                     return false;
                 }
                 if (now - ended >= shortest_exchange || now - unanswered >= certain_outage) {
-                    return unanswered != time_point::max();
+                    return !has_returned;
                 }
                 Clock::sleep_until(now + moment, stop);
             }
