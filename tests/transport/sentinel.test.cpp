@@ -507,12 +507,46 @@ TEST_P(DistantSentinels, a_minority_never_leads_back_to_the_old_master) {
     EXPECT_NE(lock.last_error().find("s:1: has missed a failover"), std::string_view::npos) << lock.last_error();
 }
 
-TEST_P(DistantSentinels, ones_that_were_set_up_anew_are_believed_even_if_another_one_hangs) {
+TEST_P(DistantSentinels, a_majority_does_not_lead_back_to_the_old_master_while_the_current_one_stalls) {
+    connect_and_let_near_ones_fall_behind();
+    for (int stall = 0; stall < 3; ++stall) {
+        sentinels[0].is_silent = true;
+        for (const auto end = waiting_clock::now() + 8s; waiting_clock::now() < end; waiting_clock::time += 100ms) {
+            ASSERT_EQ(who_answers(), new_master) << stall;
+        }
+        sentinels[0].is_silent = false;
+        for (const auto end = waiting_clock::now() + 3s; waiting_clock::now() < end; waiting_clock::time += 100ms) {
+            ASSERT_EQ(who_answers(), new_master) << stall;
+        }
+    }
+}
+
+TEST_P(DistantSentinels, ones_that_were_set_up_anew_are_believed_at_once_if_all_of_them_answer) {
+    name(old_master, 5, sentinels);
+    connect();
+    name(new_master, 0, sentinels);
+    EXPECT_LT(time_to_reach(new_master), 2000);
+}
+
+TEST_P(DistantSentinels, ones_that_were_set_up_anew_are_believed_after_ten_seconds_if_another_one_hangs) {
     name(old_master, 5, sentinels);
     connect();
     name(new_master, 0, sentinels);
     sentinels[0].is_silent = true;
-    EXPECT_LT(time_to_reach(new_master), 3000);
+    const auto took = time_to_reach(new_master);
+    EXPECT_GE(took, 10'000);
+    EXPECT_LT(took, 13'000);
+}
+
+TEST_P(DistantSentinels, a_stall_before_a_long_pause_does_not_let_near_ones_overtake_the_current_one) {
+    connect_and_let_near_ones_fall_behind();
+    sentinels[0].is_silent = true;
+    lock.drop();
+    EXPECT_EQ(who_answers(), 0U);
+    sentinels[0].is_silent = false;
+    waiting_clock::time += 1h;
+    EXPECT_NE(who_answers(), old_master);
+    EXPECT_EQ(who_answers(), new_master);
 }
 
 TEST_P(DistantSentinels, a_grant_shows_later_short_waits_how_far_away_the_master_is) {
