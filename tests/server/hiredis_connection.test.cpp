@@ -386,14 +386,34 @@ TEST_F(HiredisConnection, UsesTheLastKnownAddressIfNoThreadCanBeStarted) {
     EXPECT_NE(why.find("pthread_create"), std::string::npos) << why;
 }
 
-TEST_F(HiredisConnection, MovesOnFromAnAddressThatAcceptsButNeverAnswers) {
-    const auto silent = detail::socket::owned(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+/// Listens on 127.0.0.2, and never accepts a connection.
+detail::socket listen_at_second_address(int port, int backlog) {
+    auto made = detail::socket::owned(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
     sockaddr_in address{};
     address.sin_family = AF_INET;
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1);
-    address.sin_port = htons(static_cast<std::uint16_t>(server().port()));
-    ASSERT_EQ(::bind(silent.descriptor(), reinterpret_cast<sockaddr*>(&address), sizeof address), 0);
-    ASSERT_EQ(::listen(silent.descriptor(), 100), 0);
+    address.sin_port = htons(static_cast<std::uint16_t>(port));
+    EXPECT_EQ(::bind(made.descriptor(), reinterpret_cast<sockaddr*>(&address), sizeof address), 0);
+    EXPECT_EQ(::listen(made.descriptor(), backlog), 0);
+    return made;
+}
+
+TEST_F(HiredisConnection, MovesOnFromAnAddressThatUsesUpTheTimeToConnect) {
+    const auto full = listen_at_second_address(server().port(), 0);
+    const endpoint host{.host = test::host_with_ordered_addresses, .port = static_cast<std::uint16_t>(server().port())};
+    std::string why;
+    detail::socket_stream filler; // later connections get no answer
+    ASSERT_EQ(filler.connect({.host = "127.0.0.2", .port = host.port}, lease_clock::now() + plenty, why),
+              stream::progress::connected);
+    detail::socket_stream to_host;
+    EXPECT_TRUE(test::eventually([&] {
+        to_host.close();
+        return to_host.connect(host, lease_clock::now() + 20ms, why) == stream::progress::connected;
+    }));
+}
+
+TEST_F(HiredisConnection, MovesOnFromAnAddressThatAcceptsButNeverAnswers) {
+    const auto silent = listen_at_second_address(server().port(), 100);
     hiredis_connection conn{std::string{"redis://"} + test::host_with_two_addresses + ':' +
                                 std::to_string(server().port()),
                             {.connect_timeout = 300ms}};

@@ -24,11 +24,18 @@ extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo
     if (hints == nullptr || (hints->ai_flags & AI_NUMERICHOST) == 0) {
         std::unique_lock lock{mutex};
         changed.wait(lock, [] { return !is_silent; });
-        if (name != nullptr && std::string_view{name} == distlock::test::host_with_two_addresses) {
+        const auto find_both = [&](const char* first, const char* second) {
+            const int code = real(first, service, hints, found);
+            return code != 0 ? code : real(second, service, hints, &(*found)->ai_next);
+        };
+        const std::string_view host = name != nullptr ? name : "";
+        if (host == distlock::test::host_with_two_addresses) {
             static std::pair order{"127.0.0.1", "127.0.0.2"};
             std::swap(order.first, order.second);
-            const int code = real(order.first, service, hints, found);
-            return code != 0 ? code : real(order.second, service, hints, &(*found)->ai_next);
+            return find_both(order.first, order.second);
+        }
+        if (host == distlock::test::host_with_ordered_addresses) {
+            return find_both("127.0.0.2", "127.0.0.1");
         }
     }
     return real(name, service, hints, found);

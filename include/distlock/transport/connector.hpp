@@ -71,6 +71,8 @@ public:
         next_at_ = {};
     }
 
+    /// True while an address that was tried has not answered.
+    bool is_waiting() const noexcept { return !attempts_.empty(); }
     /// From now on, attempts begin with the next address.
     void move_on() noexcept { ++first_; }
 

@@ -38,7 +38,8 @@ public:
         return made;
     }
     void close() noexcept override {
-        if (std::exchange(is_silent_, false)) { // a proxy that has lost its server still accepts connections
+        // A proxy that has lost its server still accepts connections. And silent addresses may use up all the time to connect.
+        if (std::exchange(is_silent_, false) || connector_.is_waiting()) {
             connector_.move_on();
         }
         socket_.close();
