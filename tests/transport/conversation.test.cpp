@@ -174,6 +174,74 @@ TEST_F(Conversation, repeats_a_refused_release_at_once_when_it_is_destroyed) {
     EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "a"}), 2);
 }
 
+TEST_F(Conversation, gives_every_refused_release_a_last_try_however_many_there_are) {
+    open();
+    there.answer = [](const argv&) { return "-NOREPLICAS not now\r\n"; };
+    for (int i = 0; i < 100; ++i) {
+        ask_to_release();
+    }
+    with.reset();
+    EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "a"}), 200);
+}
+
+/// The server has not answered a hundred attempts, whose callers have given up.
+class ConversationFarBehind : public Conversation {
+protected:
+    ConversationFarBehind() {
+        open();
+        there.is_silent = true;
+        for (int i = 0; i < 100; ++i) {
+            with->give_up(*ask({"SET", "old"}));
+            ask({"DEL", "old"}, true);
+        }
+        EXPECT_EQ(std::ranges::count(there.heard, argv{"SET", "old"}), 100);
+    }
+};
+
+TEST_F(ConversationFarBehind, holds_back_attempts_until_the_server_has_caught_up) {
+    const auto attempt = ask({"SET", "new"});
+    ask_to_release();
+    EXPECT_FALSE(attempt->is_sent());
+    there.is_silent = false;
+    ASSERT_TRUE(wait(attempt));
+    EXPECT_FALSE(attempt->ec);
+    EXPECT_EQ(there.heard.back(), (argv{"DEL", "a"})) << "in their order";
+    ask({"PING"});
+    EXPECT_TRUE(ask({"SET", "next"})->is_sent());
+}
+
+TEST_F(ConversationFarBehind, sends_a_release_as_soon_as_the_attempt_ahead_of_it_is_given_up) {
+    const auto attempt = ask({"SET", "new"});
+    const auto release = ask_to_release();
+    with->give_up(*attempt);
+    expect_failure(attempt, errc::unreachable, "not sent, because the server has not answered earlier commands yet");
+    EXPECT_TRUE(release->is_sent());
+}
+
+TEST_F(ConversationFarBehind, an_attempt_does_not_wait_through_one_connection_after_another) {
+    there.is_silent = false;
+    there.answers.clear();
+    there.answer = [](const argv&) { return ""; }; // writes are paused, but logins succeed
+    for (int i = 0; i < 3; ++i) {
+        EXPECT_LE(time_taken_by([&] {
+                      expect_failure(ask({"SET", "new"}), errc::unreachable, "no reply in time");
+                  }),
+                  1s);
+    }
+    EXPECT_FALSE(there.has_heard({"SET", "new"}));
+}
+
+TEST_F(Conversation, attempts_that_are_lost_with_a_connection_hold_back_others_too) {
+    open();
+    there.answer = [](const argv&) { return ""; };
+    for (int i = 0; i < 100; ++i) {
+        ask({"SET", "old"});
+    }
+    with->drop(talk::any_stream);
+    ask({"DEL", "old"}, true);
+    expect_failure(ask({"SET", "new"}), errc::unreachable, "no reply in time");
+}
+
 TEST_F(Conversation, stays_ready_if_a_release_is_refused_because_of_its_key) {
     open();
     there.answer = [](const argv&) { return "-NOPERM not this key\r\n"; };

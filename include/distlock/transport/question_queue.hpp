@@ -58,6 +58,8 @@ public:
         searched_for_ = one->is_release ? 0 : searched_for_;
         unsent_.push_back(std::move(one));
     }
+    /// Called when the reply to a command that was sent is not wanted any more, or will never come.
+    void note_abandoned(const question_type& which) noexcept { abandoned_ += which.takes_a_lock ? 1 : 0; }
     /// Removes a command that has not been sent, so that it never will be. It fails with errc::unreachable.
     void withdraw(question_type& which, const words& why) noexcept {
         settle(unsent_.take(which), errc::unreachable, why);
@@ -76,6 +78,8 @@ public:
             refused_at_ = refused_.empty() ? refused_at_ : now;
         }
     }
+
+    void repeat_all_refused() noexcept { unsent_.append(std::move(refused_)); }
 
     /// True if some releases were carried out that a next master may not know.
     bool has_kept() const noexcept { return !kept_.empty(); }
@@ -126,6 +130,7 @@ public:
             return true;
         }
         auto whose = asked_.take(oldest);
+        abandoned_ = asked_.empty() ? 0 : abandoned_;
         forget_releases(whose->sent_at);
         if (!whose->was_sent_by_hash) {
             std::erase(texts_under_way_, whose->script);
@@ -192,6 +197,9 @@ public:
 
     /// Called when the connection has broken. Returns true if the server may still carry out some of what was sent.
     bool lose_stream(std::error_code ec, const words& why) noexcept {
+        if (is_far_behind()) { // the next connection would hold them back too, for as long as writes are paused
+            withdraw_attempts(why);
+        }
         for (auto rest = out_.size() - gone_; !asked_.empty() && rest >= asked_.last()->sent_size;) {
             rest -= asked_.last()->sent_size; // the server has not seen an octet of it
             asked_.last()->sent_at = {};
@@ -207,7 +215,8 @@ public:
         const bool is_nonsense = ec == errc::protocol; // only the oldest got the invalid reply; the others got none
         while (!asked_.empty()) {
             auto each = asked_.take_first();
-            if (each->is_release && !is_too_large(*each)) {
+            note_abandoned(*each);
+            if (each->is_release && !is_cut_too_often(*each)) {
                 // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
                 each->settle(ec, why, monitor_);
                 allow_for_size(*each);
@@ -261,7 +270,21 @@ private:
     void note_write(time_point now) noexcept {
         if (!refused_.empty() && now - hurried_at_ > between_repetitions) {
             hurried_at_ = now;
-            unsent_.append(std::move(refused_));
+            repeat_all_refused();
+        }
+    }
+
+    /// Each attempt that is abandoned leaves an undo. If more attempts followed, these would pile up while writes are paused, and could keep a slow
+    /// network full for good. So new attempts wait until the server has answered everything.
+    bool is_far_behind() const noexcept {
+        constexpr std::size_t many = 100;
+        return abandoned_ >= many && !asked_.empty();
+    }
+    void withdraw_attempts(const words& why) noexcept {
+        for (auto* next = unsent_.first(); next != nullptr;) {
+            if (auto& each = *std::exchange(next, next->next.get()); each.takes_a_lock) {
+                withdraw(each, why);
+            }
         }
     }
 
@@ -306,9 +329,9 @@ private:
         }
     }
 
-    /// Called for a release whose connection has broken. A server closes the connection if a command exceeds one of its limits, such as
+    /// Counts a broken connection against a large release. A server closes the connection if a command exceeds one of its limits, such as
     /// maxmemory-clients (redis.conf). To repeat that one for ever would keep all other commands from the server.
-    static bool is_too_large(question_type& unanswered) noexcept {
+    static bool is_cut_too_often(question_type& unanswered) noexcept {
         constexpr std::size_t large = 65'536;
         constexpr std::uint32_t most_cuts = 3;
         return unanswered.octets.size() >= large && Clock::now() - unanswered.sent_at < unanswered.patience &&
@@ -336,6 +359,9 @@ private:
         chain<question_type> waiting;
         constexpr std::size_t enough = 65'536;
         while (!unsent_.empty() && out_.size() < enough) {
+            if (!only_releases && unsent_.first()->takes_a_lock && is_far_behind()) {
+                break;
+            }
             auto next = unsent_.take_first();
             if (only_releases && (!next->is_release || next->cuts > 0)) { // only a real server's cuts should count
                 waiting.push_back(std::move(next));
@@ -366,6 +392,7 @@ private:
     chain<question_type> unsent_;
     chain<question_type> asked_;                           // sent, but not answered
     chain<question_type> refused_;                         // releases to be sent again
+    std::size_t abandoned_ = 0;                            // attempts, since the server last had answered everything
     std::uint64_t searched_for_ = 0;                       // this stream has got all releases that were unsent
     std::string_view refusal_;                             // of the latest release: a code from the table of errors
     std::vector<const protocol::script*> texts_under_way_; // of releases in asked_
