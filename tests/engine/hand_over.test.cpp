@@ -180,10 +180,11 @@ TEST_F(HandOver, adopt_tells_the_observer_of_the_release_before_it) {
     scripted_pipeline pipeline;
     pipelined_lock worker{pipeline, "k", {.ttl = 10s, .observe = &notes}};
     for (const std::size_t told : {0U, 1U}) {
-        pipeline.expect(adopt_script(given)).answers(adopted());
-        EXPECT_TRUE(worker.adopt(given));
+        const auto next = given + std::to_string(told);
+        pipeline.expect(adopt_script(next)).answers(adopted());
+        EXPECT_TRUE(worker.adopt(next));
         EXPECT_EQ(notes.notes.size(), told);
-        pipeline.expect(del(given)).answers(yes());
+        pipeline.expect(del(next)).answers(yes());
         worker.unlock();
     }
 }
@@ -336,6 +337,20 @@ TEST_F(HandOver, so_it_is_at_once_if_the_other_lease_is_over) {
     redis.expect(adopt_script(given)).answers(gone());
     redis.expect(del(same_as(token))).answers(yes());
     EXPECT_FALSE(lock->adopt(given));
+    redis.expect_done();
+}
+
+// Its release may still be on its way, and would end the new hold unnoticed.
+TEST_F(HandOver, a_token_that_this_object_has_unlocked_is_not_adopted_again) {
+    const auto refusal = reply::error("NOREPLICAS Not enough good replicas to write.");
+    acquire();
+    redis.expect(del(token)).answers(refusal);
+    lock->unlock();
+    for (const auto& answer : {refusal, yes()}) {
+        redis.expect(del(token)).answers(answer);
+        EXPECT_FALSE(lock->adopt(token, ec));
+        EXPECT_FALSE(ec);
+    }
     redis.expect_done();
 }
 

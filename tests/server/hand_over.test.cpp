@@ -3,6 +3,7 @@
 // Leases that are handed over between lock objects and between processes, and leases with a minimum hold time.
 #include <distlock/hiredis.hpp>
 #include <distlock/redis_lock.hpp>
+#include <distlock/semaphore.hpp>
 #include <distlock/watchdog.hpp>
 
 #include "support/child_process.hpp"
@@ -74,6 +75,27 @@ TEST_F(HandOverScenarios, an_adoption_never_cuts_the_lease_short) {
     EXPECT_LE(taker.remaining(), 10s) << "but nothing beyond its own ttl is promised";
     EXPECT_GT(number({"PTTL", "k"}), 3'500'000);
     EXPECT_EQ(taker.release(), release_outcome::released);
+}
+
+TEST_F(HandOverScenarios, an_adopt_that_fails_does_not_keep_the_key_of_a_lost_lease) {
+    semaphore giver{conn, "k", 3, {.ttl = 1h}};
+    semaphore taker{other_conn, "k", 3, {.ttl = 500ms}};
+    giver.lock();
+    ASSERT_TRUE(taker.adopt(giver.detach()));
+    ASSERT_TRUE(eventually([&] { return !taker.owns_lock(); }));
+    giver.lock();
+    const auto token = giver.detach();
+    ask({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    std::error_code ec;
+    EXPECT_FALSE(taker.adopt(token, ec));
+    EXPECT_EQ(ec, errc::refused);
+    ask({"CONFIG", "SET", "min-replicas-to-write", "0"});
+    EXPECT_TRUE(giver.adopt(token));
+    giver.release();
+    taker.unlock();
+    lock_type later{other_conn, "k"};
+    EXPECT_TRUE(later.try_lock_for(5s));
+    EXPECT_EQ(later.release(ec), release_outcome::released);
 }
 
 // To a child that was forked before the lock was taken, and back.
