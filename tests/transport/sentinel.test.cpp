@@ -5,6 +5,7 @@
 
 #include <distlock/quorum.hpp>
 #include <distlock/redis_lock.hpp>
+#include <distlock/redlock.hpp>
 
 #include <gtest/gtest.h>
 
@@ -286,6 +287,41 @@ TEST_P(DistantSentinels, a_quorum_waits_for_them_after_a_pause) {
     EXPECT_EQ(who_answers_over(masters), new_master);
 }
 
+// A lease that only a bare majority has ends when one of these masters fails.
+TEST_P(DistantSentinels, a_master_whose_sentinels_are_slower_than_the_quorum_gets_the_command_too) {
+    sentinels[0].round_trip = {};
+    sentinels[1].round_trip = 70ms;
+    connection_type near{{"redis://s:1"}, "a", options()};
+    connection_type as_near{{"redis://s:1"}, "b", options()};
+    connection_type far{{"redis://s:2"}, "c", options()};
+    for (auto* const each : {&near, &as_near, &far}) {
+        ASSERT_EQ(who_answers_over(*each), old_master);
+    }
+    quorum<connection_type, one_thread_clock> three{std::vector{std::ref(near), std::ref(as_near), std::ref(far)}};
+    waiting_clock::time += 2s;
+    at[old_master].heard.clear();
+    EXPECT_LT(time_taken_by([&] { EXPECT_EQ(who_answers_over(three), old_master); }), 70ms);
+    EXPECT_EQ(std::ranges::count(at[old_master].heard, resp::argv{"PING"}), 3);
+}
+
+// No other command may follow that would find the new master.
+TEST_P(DistantSentinels, the_release_of_a_quorum_reaches_the_new_master_after_a_pause) {
+    for (auto& each : sentinels) {
+        each.round_trip = std::min(round_trip, 70ms);
+    }
+    connect();
+    at[old_master].answer = [](const resp::argv&) { return "+OK\r\n"; };
+    redlock<connection_type, retry::backoff, one_thread_clock> held{masters, "k"};
+    held.lock();
+    at[old_master].answer = at[new_master].answer = [](const resp::argv& words) {
+        return words[0] == "ROLE" ? "*1\r\n$6\r\nmaster\r\n" : ":1\r\n";
+    };
+    name(new_master, sentinels);
+    waiting_clock::time += 2s;
+    EXPECT_EQ(held.release(), release_outcome::released);
+    EXPECT_TRUE(std::ranges::any_of(at[new_master].heard, [](const auto& words) { return words[0] == "EVAL"; }));
+}
+
 TEST_P(DistantSentinels, silent_ones_take_100_ms_of_a_quorum_and_half_of_its_time_at_most) {
     connect();
     silence(true);
@@ -526,6 +562,20 @@ TEST_P(DistantSentinels, ones_that_were_set_up_anew_are_believed_at_once_if_all_
     connect();
     name(new_master, 0, sentinels);
     EXPECT_LT(time_to_reach(new_master), 2000);
+}
+
+TEST_P(DistantSentinels, all_are_asked_together_once_one_has_given_an_older_answer) {
+    auto how = options();
+    how.master.connect_timeout = 7 * round_trip + 20ms; // too short to ask nine in turn
+    connection_type many{std::vector<std::string>(9, "redis://s:1"), "mymaster", how};
+    const auto is_reached_soon = [&](std::size_t port) {
+        return who_answers_over(many) == port || who_answers_over(many) == port || who_answers_over(many) == port;
+    };
+    name(old_master, 5, sentinels);
+    EXPECT_TRUE(is_reached_soon(old_master)) << many.last_error();
+    name(new_master, 0, sentinels);
+    many.drop();
+    EXPECT_TRUE(is_reached_soon(new_master)) << many.last_error();
 }
 
 TEST_P(DistantSentinels, ones_that_were_set_up_anew_are_believed_after_ten_seconds_if_another_one_hangs) {

@@ -99,6 +99,11 @@ public:
         if (stage_ == stage::voting && (is_decided(open(now)) || now >= deadline_ || now >= stops_at())) {
             stage_ = stage::last_moment;
             until_ = std::min(deadline_, now + lease_clock::duration{longest_moment});
+            if (votes_.count(vote::state::yes) >= votes_.needed()) {
+                for (auto& each : masters_) {
+                    each.follow_quorum(*command_);
+                }
+            }
         }
         if (stage_ == stage::last_moment && (now >= until_ || !deserves_a_moment())) {
             count();

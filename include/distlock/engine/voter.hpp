@@ -63,7 +63,7 @@ public:
     /// A round begins. With `may_rest`, we do not connect to it if it wants_rest(). Until `sure_by`, the command waits for the sentinels of a
     /// master that may have been replaced.
     void begin(const protocol::command& command, bool may_rest = false, time_point sure_by = {}) {
-        sure_by_ = protocol::redlock::gives_back(command) ? time_point{} : sure_by; // the next master gets it anyway
+        sure_by_ = sure_by;
         rests_ = may_rest && wants_rest();
         if (entrusts && protocol::redlock::grants(command)) {
             // The connection has the releases of our earlier tokens. A master that stays away must not be owed those of all later ones too.
@@ -80,7 +80,7 @@ public:
 
     /// Sends the command and reads the reply as far as that is possible now.
     void go_on(protocol::command& command) {
-        if (vote_.is == vote::state::to_be_asked && !awaits_sentinels()) {
+        if (vote_.is == vote::state::to_be_asked) {
             send(command);
         }
         while (vote_.is == vote::state::asked && receive(command)) {
@@ -91,6 +91,14 @@ public:
             if (is_asked() && protocol::redlock::extends(command) && Clock::now() >= answers_by()) {
                 asked_at_ = std::max(asked_at_, conn_.heard_at());
             }
+        }
+    }
+
+    /// Called when a quorum has agreed without this master. Its vote is not needed, so the command need not wait for its sentinels.
+    void follow_quorum(protocol::command& command) {
+        sure_by_ = {};
+        if (is_connecting()) {
+            send(command);
         }
     }
 
@@ -170,6 +178,10 @@ private:
             was_told_ = entrusts || ec != errc::unreachable;
         } else if (!was_told_) {
             read_late_replies();
+        }
+        // A release has been sent by now. The connection repeats it to the next master, but only if it learns of that one.
+        if (is_connecting() && awaits_sentinels()) {
+            return;
         }
         const auto before = std::exchange(readiness_, rests_ ? readiness::no : conn_.ready(now));
         if (readiness_ != readiness::now) {
