@@ -17,7 +17,7 @@ namespace distlock::detail {
 
 /// The part of a ttl that is not relied on: 1 % for clocks that run at different rates, and 2 ms for the granularity of the server's
 /// expiry. (The Redlock page's allowance, https://redis.io/docs/latest/develop/use/patterns/distributed-locks/)
-constexpr std::chrono::milliseconds::rep drift_percent = 1;
+inline constexpr std::chrono::milliseconds::rep drift_percent = 1;
 constexpr lease_clock::duration drift_allowance(std::chrono::milliseconds ttl) noexcept {
     return lease_clock::duration{ttl} * drift_percent / 100 + std::chrono::milliseconds{2};
 }

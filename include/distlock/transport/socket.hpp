@@ -103,7 +103,7 @@ public:
             const auto n = ::send(fd_, octets.data() + sent, octets.size() - sent, on_this_system::send_flags);
             if (n >= 0) {
                 sent += static_cast<std::size_t>(n);
-            } else if (errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) {
+            } else if (!may_try_again(errno)) {
                 error = errno;
                 break;
             } else if (!wait(POLLOUT, deadline)) {
@@ -124,7 +124,7 @@ public:
             if (n >= 0) {
                 return static_cast<std::size_t>(n);
             }
-            const bool is_trouble = errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR;
+            const bool is_trouble = !may_try_again(errno);
             if (is_trouble || is_last) {
                 error = is_trouble ? errno : ETIMEDOUT;
                 return 0;
@@ -133,6 +133,11 @@ public:
     }
 
 private:
+    /// (EAGAIN and EWOULDBLOCK are the same number on most systems, and -Wlogical-op complains if we compare with both.)
+    static bool may_try_again(int error) noexcept {
+        return std::ranges::count(std::array{EAGAIN, EWOULDBLOCK, EINTR}, error) > 0;
+    }
+
     socket(int fd, bool owned) noexcept
         : fd_{fd}
         , owned_{owned}
