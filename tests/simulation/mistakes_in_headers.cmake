@@ -134,8 +134,8 @@ mistake(only_who_is_there_is_told_of_a_release redlock engine/voter.hpp "if (giv
 # The transport.
 mistake(last_question_is_answered_first redis_lock transport/question_queue.hpp "auto& oldest = *asked_.first();"
         "auto& oldest = *(PLANTED(last_question_is_answered_first) ? asked_.last() : asked_.first());")
-mistake(release_is_lost_with_its_stream "redis_lock;redlock" transport/question_queue.hpp "if (each->is_release && !is_cut_too_often(*each)) {"
-        "if (each->is_release && !is_cut_too_often(*each) && !PLANTED(release_is_lost_with_its_stream)) {")
+mistake(release_is_lost_with_its_stream "redis_lock;redlock" transport/question_queue.hpp "if (each->is_release && !(by_server && is_cut_too_often(*each))) {"
+        "if (each->is_release && !(by_server && is_cut_too_often(*each)) && !PLANTED(release_is_lost_with_its_stream)) {")
 mistake(refused_release_is_done "redis_lock;redlock" protocol/server_errors.hpp "return !has_code(text, \"WRONGTYPE\") &&"
         "return !PLANTED(refused_release_is_done) && !has_code(text, \"WRONGTYPE\") &&")
 mistake(silent_streams_are_kept "redis_lock;redlock" transport/conversation.hpp "std::max(next->sent_at, heard_at_) + next->patience;"

@@ -184,6 +184,29 @@ TEST_F(Conversation, gives_every_refused_release_a_last_try_however_many_there_a
     EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "a"}), 200);
 }
 
+TEST_F(Conversation, a_large_release_outlasts_a_pause_of_writes_behind_a_small_one) {
+    open();
+    there.answer = [](const argv&) { return ""; };
+    ask_to_release();
+    const auto large = ask({"DEL", std::string(70'000, 'k')}, true);
+    for (int i = 0; i < 6; ++i) {
+        with->finish(in(1100ms));
+    }
+    EXPECT_GE(there.streams, 4);
+    EXPECT_FALSE(large->is_free());
+}
+
+TEST_F(Conversation, a_large_release_is_given_up_if_the_server_ends_each_connection_under_it) {
+    open();
+    there.is_closing = true;
+    there.answer = [](const argv&) { return ""; };
+    const auto large = ask({"DEL", std::string(70'000, 'k')}, true);
+    for (int i = 0; i < 6; ++i) {
+        with->finish(in(100ms));
+    }
+    EXPECT_TRUE(large->is_free());
+}
+
 /// The server has not answered a hundred attempts, whose callers have given up.
 class ConversationFarBehind : public Conversation {
 protected:

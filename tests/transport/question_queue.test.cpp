@@ -58,7 +58,16 @@ protected:
         send();
         hear(reply::status("PONG"));
     }
-    void break_stream() { all.lose_stream(errc::unknown_outcome, why); }
+    void break_stream(bool by_server = true) { all.lose_stream(errc::unknown_outcome, why, by_server); }
+    /// Gives the same reply to all commands, until none is left to send. Returns how many there were.
+    int answer_all(const reply& with) {
+        int count = 0;
+        for (send(); all.oldest() != nullptr; send()) {
+            hear(with);
+            ++count;
+        }
+        return count;
+    }
 
     calling_mutex<set_clock> monitor;
     question_queue<set_clock> all;
@@ -90,8 +99,7 @@ TEST_F(QuestionQueue, a_large_release_is_given_up_if_it_ends_one_connection_afte
     release();
     for (int i = 0; i < 5; ++i) { // time-outs do not count
         send();
-        set_clock::time += 1min;
-        break_stream();
+        break_stream(false);
     }
     for (int i = 0; i < 3; ++i) {
         EXPECT_GT(send().size(), 70'000U) << i;
@@ -114,14 +122,6 @@ TEST_F(QuestionQueue, a_large_release_outlasts_a_balancer_that_has_no_server) {
 }
 
 TEST_F(QuestionQueue, many_refused_releases_take_turns_until_the_server_takes_one) {
-    const auto answer_all = [this](const reply& with) {
-        int count = 0;
-        for (send(); all.oldest() != nullptr; send()) {
-            hear(with);
-            ++count;
-        }
-        return count;
-    };
     const auto refusal = reply::error("NOREPLICAS Not enough good replicas to write.");
     for (int i = 0; i < 100; ++i) {
         release();
@@ -135,6 +135,39 @@ TEST_F(QuestionQueue, many_refused_releases_take_turns_until_the_server_takes_on
     all.repeat_refused(set_clock::now());
     EXPECT_EQ(answer_all(reply::integer(0)), 100);
     EXPECT_FALSE(all.has_unsent());
+}
+
+TEST_F(QuestionQueue, refused_releases_take_turns_far_from_the_server_too) {
+    for (int i = 0; i < 200; ++i) {
+        release();
+    }
+    send();
+    set_clock::time += 150ms;
+    EXPECT_EQ(answer_all(reply::error("NOREPLICAS Not enough good replicas to write.")), 200 + 32);
+}
+
+// As behind a proxy that has lost one of its servers.
+TEST_F(QuestionQueue, writes_to_other_keys_repeat_many_refused_releases_only_seldom) {
+    const auto refusal = reply::error("upstream failure");
+    for (int i = 0; i < 640; ++i) {
+        release();
+        answer_all(refusal);
+    }
+    int repeated = 0;
+    for (int tenths = 0; tenths < 40; ++tenths) {
+        ask({"SET", "other", "token", "NX"})->takes_a_lock = true;
+        send();
+        while (!all.oldest()->takes_a_lock) {
+            hear(refusal);
+            ++repeated;
+        }
+        hear(reply::status("OK"));
+        repeated += answer_all(refusal);
+        set_clock::time += 101ms;
+    }
+    EXPECT_LE(repeated, 2 * 32 * 40);
+    all.repeat_refused(set_clock::now());
+    EXPECT_EQ(answer_all(reply::integer(1)), 640) << "but all at once when the server takes one of them";
 }
 
 TEST_F(QuestionQueue, more_than_was_asked_for_is_no_answer) {

@@ -130,7 +130,7 @@ struct question {
     bool was_refused = false;    ///< connecting has failed since it was queued
     bool was_sent_early = false; ///< before the login was complete
     bool was_repeated = false;   ///< for that reason
-    std::uint32_t cuts = 0;      ///< how often a large release has lost its connection before a time-out
+    std::uint32_t cuts = 0;      ///< how often the server has closed the connection under a large release
     time_point asked_at{};
     time_point sent_at{};                   ///< over the current stream
     std::shared_ptr<sleeper<Clock>> bell{}; ///< wakes the thread that waits for the reply, or has to lead

@@ -68,17 +68,19 @@ public:
     // ---- sending
 
     /// Queues releases again that the server has refused, if the last of them was sent more than 100 ms ago. An outage can leave thousands, so they
-    /// take turns until the server accepts one.
+    /// take turns until the server accepts one: 32 in 100 ms.
     void repeat_refused(time_point now) noexcept {
-        constexpr int most = 32;
-        if (now - refused_at_ > between_repetitions) {
-            for (int i = 0; i < most && !refused_.empty(); ++i) {
-                unsent_.push_back(refused_.take_first());
-            }
-            refused_at_ = refused_.empty() ? refused_at_ : now;
+        if (refused_.empty() || now - refused_at_ <= between_repetitions) {
+            return;
+        }
+        if (now - turn_at_ > between_repetitions) {
+            turn_at_ = now;
+            left_in_turn_ = most_in_a_turn;
+        }
+        for (; left_in_turn_ > 0 && !refused_.empty(); --left_in_turn_) {
+            unsent_.push_back(refused_.take_first());
         }
     }
-
     void repeat_all_refused() noexcept { unsent_.append(std::move(refused_)); }
 
     /// True if some releases were carried out that a next master may not know.
@@ -142,8 +144,9 @@ public:
             return true;
         }
         const bool is_second_try = whose->is_settled();
-        if (!whose->coming.is_error() &&
-            (whose->is_release ? whose->coming.is_integer(1) || is_second_try : whose->takes_a_lock)) {
+        if (is_second_try && !whose->coming.is_error()) {
+            repeat_all_refused();
+        } else if (whose->is_release ? whose->coming.is_integer(1) : whose->takes_a_lock && !whose->coming.is_error()) {
             note_write(now);
         }
         if (whose->is_release) {
@@ -195,8 +198,8 @@ public:
         return count - std::min(count, out_.size() - gone_); // another thread may be about to send the undo
     }
 
-    /// Called when the connection has broken. Returns true if the server may still carry out some of what was sent.
-    bool lose_stream(std::error_code ec, const words& why) noexcept {
+    /// Called when the connection has broken; `by_server`: the other side has ended it. Returns true if the server may still carry out some of what was sent.
+    bool lose_stream(std::error_code ec, const words& why, bool by_server = false) noexcept {
         if (is_far_behind()) { // the next connection would hold them back too, for as long as writes are paused
             withdraw_attempts(why);
         }
@@ -216,7 +219,7 @@ public:
         while (!asked_.empty()) {
             auto each = asked_.take_first();
             note_abandoned(*each);
-            if (each->is_release && !is_cut_too_often(*each)) {
+            if (each->is_release && !(by_server && is_cut_too_often(*each))) {
                 // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
                 each->settle(ec, why, monitor_);
                 allow_for_size(*each);
@@ -265,12 +268,16 @@ public:
 
 private:
     static constexpr std::chrono::milliseconds between_repetitions{100};
+    static constexpr int most_in_a_turn = 32;
 
-    /// The server takes writes again, and no other command may follow. But a refusal may be about one key, so not every write repeats the releases.
+    /// The server takes writes again, and no other command may follow. But a refusal may be about one key, or one server behind a proxy. So
+    /// the more releases a write has repeated, the longer it takes until another one does.
     void note_write(time_point now) noexcept {
-        if (!refused_.empty() && now - hurried_at_ > between_repetitions) {
-            hurried_at_ = now;
-            repeat_all_refused();
+        if (now > hurry_again_at_) {
+            for (int count = 0; !refused_.empty(); ++count) {
+                unsent_.push_back(refused_.take_first());
+                hurry_again_at_ = now + between_repetitions * (1 + count / most_in_a_turn);
+            }
         }
     }
 
@@ -334,8 +341,7 @@ private:
     static bool is_cut_too_often(question_type& unanswered) noexcept {
         constexpr std::size_t large = 65'536;
         constexpr std::uint32_t most_cuts = 3;
-        return unanswered.octets.size() >= large && Clock::now() - unanswered.sent_at < unanswered.patience &&
-               ++unanswered.cuts == most_cuts;
+        return unanswered.octets.size() >= large && ++unanswered.cuts == most_cuts;
     }
 
     /// A slow network may need longer than the time-out for the release of a large multi_lock, which would then break every connection in turn.
@@ -405,7 +411,9 @@ private:
     std::size_t gone_ = 0;
     time_point moved_at_{};
     time_point refused_at_{};
-    time_point hurried_at_{}; // see note_write()
+    time_point turn_at_{}; // see repeat_refused()
+    int left_in_turn_ = 0;
+    time_point hurry_again_at_{}; // see note_write()
 };
 
 } // namespace distlock::detail
