@@ -178,6 +178,16 @@ TEST_F(RefusedReader, is_released_when_it_writes_even_with_a_min_hold) {
     EXPECT_TRUE(reader.try_lock_for(5s));
 }
 
+TEST_F(RefusedReader, takes_its_time_off_the_key_when_it_is_released_as_a_writer) {
+    read_write_lock other{redis, "k", ten_seconds};
+    other.lock_shared();
+    read_write_lock reader{own, "k", {.ttl = 1h}};
+    lock_and_unlock(reader);
+    EXPECT_FALSE(reader.try_lock());
+    EXPECT_EQ(number({"ZCARD", "k"}), 1);
+    EXPECT_LE(number({"PTTL", "k"}), 10'000);
+}
+
 TEST_F(ReadWriteLock, who_has_left_with_a_min_hold_is_not_taken_for_a_holder) {
     read_write_lock stays{redis, "k", {.ttl = 5s, .owner = "stays"}};
     read_write_lock leaves{redis, "k", {.owner = "leaves", .min_hold = 20s}};
