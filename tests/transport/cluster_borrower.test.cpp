@@ -426,6 +426,24 @@ TEST_F(ClusterBorrower, a_release_is_kept_for_as_long_as_the_cluster_is_down) {
     }
 }
 
+TEST_F(ClusterBorrower, releases_that_are_kept_share_the_text_of_their_script) {
+    const std::array<std::string_view, 5> release{"EVAL", protocol::exclusive::release_script.text, "1", "k", "token"};
+    master = 5;
+    servers[5].connecting = stream::progress::failed;
+    for (int i = 0; i < 50; ++i) {
+        lock.entrust(release, no_deadline, ec);
+    }
+    master = 4;
+    for (int i = 0; i < 10 && !lock.settle_releases(no_deadline); ++i) {
+        test::waiting_clock::time += 200ms;
+    }
+    const auto count = [&](std::string_view command) {
+        return std::ranges::count_if(servers[4].heard, [&](const auto& words) { return words[0] == command; });
+    };
+    EXPECT_LE(count("EVAL"), 2);
+    EXPECT_EQ(count("EVAL") + count("EVALSHA"), 50);
+}
+
 TEST_F(ClusterBorrower, many_releases_for_a_dead_master_cost_no_more_connects_than_one) {
     master = 5;
     servers[5].connecting = stream::progress::failed;

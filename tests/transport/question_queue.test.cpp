@@ -121,29 +121,43 @@ TEST_F(QuestionQueue, a_large_release_outlasts_a_balancer_that_has_no_server) {
     EXPECT_GT(send().size(), 70'000U);
 }
 
-TEST_F(QuestionQueue, many_refused_releases_take_turns_until_the_server_takes_one) {
-    const auto refusal = reply::error("NOREPLICAS Not enough good replicas to write.");
-    for (int i = 0; i < 100; ++i) {
+// Nobody reads the replies after an unlock(), and no other command may follow.
+TEST_F(QuestionQueue, one_command_takes_a_thousand_refused_releases_along) {
+    for (int i = 0; i < 1000; ++i) {
         release();
     }
-    EXPECT_EQ(answer_all(refusal), 100);
+    answer_all(reply::error("NOREPLICAS Not enough good replicas to write."));
     set_clock::time += 101ms;
+    ask({"PING"});
+    EXPECT_TRUE(send().ends_with("PING\r\n"));
+    EXPECT_FALSE(all.has_unsent());
+}
+
+TEST_F(QuestionQueue, many_refused_releases_take_turns_until_the_server_takes_one) {
+    const auto refusal = reply::error("NOREPLICAS Not enough good replicas to write.");
+    for (int i = 0; i < 1500; ++i) {
+        release();
+    }
+    EXPECT_EQ(answer_all(refusal), 1500);
+    for (const int expected : {1000, 50, 50}) {
+        set_clock::time += 150ms;
+        all.repeat_refused(set_clock::now());
+        all.repeat_refused(set_clock::now());
+        EXPECT_EQ(answer_all(refusal), expected);
+    }
+    set_clock::time += 150ms;
     all.repeat_refused(set_clock::now());
-    all.repeat_refused(set_clock::now());
-    EXPECT_EQ(answer_all(refusal), 32);
-    set_clock::time += 101ms;
-    all.repeat_refused(set_clock::now());
-    EXPECT_EQ(answer_all(reply::integer(0)), 100);
+    EXPECT_EQ(answer_all(reply::integer(0)), 1500);
     EXPECT_FALSE(all.has_unsent());
 }
 
 TEST_F(QuestionQueue, refused_releases_take_turns_far_from_the_server_too) {
-    for (int i = 0; i < 200; ++i) {
+    for (int i = 0; i < 1500; ++i) {
         release();
     }
     send();
     set_clock::time += 150ms;
-    EXPECT_EQ(answer_all(reply::error("NOREPLICAS Not enough good replicas to write.")), 200 + 32);
+    EXPECT_EQ(answer_all(reply::error("NOREPLICAS Not enough good replicas to write.")), 1500 + 1000);
 }
 
 // As behind a proxy that has lost one of its servers.
@@ -165,7 +179,7 @@ TEST_F(QuestionQueue, writes_to_other_keys_repeat_many_refused_releases_only_sel
         repeated += answer_all(refusal);
         set_clock::time += 101ms;
     }
-    EXPECT_LE(repeated, 2 * 32 * 40);
+    EXPECT_LE(repeated, 1000 + 34 * 40);
     all.repeat_refused(set_clock::now());
     EXPECT_EQ(answer_all(reply::integer(1)), 640) << "but all at once when the server takes one of them";
 }
@@ -503,7 +517,8 @@ TEST_F(QuestionQueueOfASet, keeps_a_release_without_the_text_of_its_script) {
     const auto given_back = std::make_shared<question<set_clock>>();
     given_back->write(words, 1s);
     const auto whole = given_back->octets;
-    given_back->make_release(&script);
+    given_back->is_release = true;
+    given_back->cut_out_script(&script);
     all.add(given_back);
     EXPECT_EQ(send(), whole);
     hear(reply::integer(1));

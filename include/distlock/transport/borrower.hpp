@@ -159,6 +159,13 @@ public:
         common().ask(asked, until, stop().stop_possible() ? Clock::now() + shortest_exchange : until);
         return asked;
     }
+    /// The same for a release that the caller repeats by itself if necessary. Releases that are sent together share the text of their script.
+    handle ask_to_release(std::span<const std::string_view> argv) {
+        auto asked = write(argv, command_timeout());
+        asked->cut_out_script(protocol::script_of_release(argv));
+        common().ask(asked, {});
+        return asked;
+    }
     /// Returns false if the reply has not arrived by `until`. The command goes on all the same, until finish() or give_up().
     bool wait_for(const handle& asked, time_point until) { return common().wait(*asked, bell_, until); }
     void give_up(const handle& asked) { common().give_up(*asked); }
@@ -174,7 +181,8 @@ public:
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         const auto ask_release = [&] {
             auto made = write(argv, command_timeout());
-            made->make_release(protocol::script_of_release(argv));
+            made->is_release = true;
+            made->cut_out_script(protocol::script_of_release(argv));
             common().ask(made, deadline);
             return made;
         };

@@ -260,7 +260,7 @@ private:
             which.by->ask_before_next();
         }
         const std::vector<std::string_view> argv{which.argv.begin(), which.argv.end()};
-        which.asked = which.by->ask(argv);
+        which.asked = which.by->ask_to_release(argv);
         which.asked_at = Clock::now();
         which.to = &to;
     }

@@ -52,10 +52,9 @@ struct question {
         was_freed.store(false, std::memory_order_relaxed);
     }
 
-    /// Marks the command as a release. `by` is the script that it runs with EVAL, or nullptr. Its text is cut out until it is sent, because
-    /// thousands of releases may be kept.
-    void make_release(const protocol::script* by) noexcept {
-        is_release = true;
+    /// For a release: `by` is the script that it runs with EVAL, or nullptr. Its text is cut out until it is sent, because thousands of releases
+    /// may be kept.
+    void cut_out_script(const protocol::script* by) noexcept {
         script = by;
         if (by != nullptr) {
             script_at = octets.find("$4\r\nEVAL\r\n");

@@ -67,18 +67,10 @@ public:
 
     // ---- sending
 
-    /// Queues releases again that the server has refused, if the last of them was sent more than 100 ms ago. An outage can leave thousands, so they
-    /// take turns until the server accepts one: 32 in 100 ms.
+    /// Queues releases again that the server has refused, if the last of them was sent more than 100 ms ago.
     void repeat_refused(time_point now) noexcept {
-        if (refused_.empty() || now - refused_at_ <= between_repetitions) {
-            return;
-        }
-        if (now - turn_at_ > between_repetitions) {
-            turn_at_ = now;
-            left_in_turn_ = most_in_a_turn;
-        }
-        for (; left_in_turn_ > 0 && !refused_.empty(); --left_in_turn_) {
-            unsent_.push_back(refused_.take_first());
+        if (now - refused_at_ > between_repetitions) {
+            repeat_some_refused(now);
         }
     }
     void repeat_all_refused() noexcept { unsent_.append(std::move(refused_)); }
@@ -268,16 +260,21 @@ public:
 
 private:
     static constexpr std::chrono::milliseconds between_repetitions{100};
-    static constexpr int most_in_a_turn = 32;
 
-    /// The server takes writes again, and no other command may follow. But a refusal may be about one key, or one server behind a proxy. So
-    /// the more releases a write has repeated, the longer it takes until another one does.
+    /// An outage can leave thousands, so they take turns until the server accepts one: one in 3 ms on average, and a thousand at once after a rest.
+    void repeat_some_refused(time_point now) noexcept {
+        constexpr std::chrono::milliseconds each{3};
+        repeated_until_ = std::max(repeated_until_, now - 1000 * each);
+        for (; !refused_.empty() && repeated_until_ + each <= now; repeated_until_ += each) {
+            unsent_.push_back(refused_.take_first());
+        }
+    }
+
+    /// The server takes writes again, and no other command may follow. But a refusal may be about one key, so not every write repeats the releases.
     void note_write(time_point now) noexcept {
-        if (now > hurry_again_at_) {
-            for (int count = 0; !refused_.empty(); ++count) {
-                unsent_.push_back(refused_.take_first());
-                hurry_again_at_ = now + between_repetitions * (1 + count / most_in_a_turn);
-            }
+        if (!refused_.empty() && now - hurried_at_ > between_repetitions) {
+            hurried_at_ = now;
+            repeat_some_refused(now);
         }
     }
 
@@ -411,9 +408,8 @@ private:
     std::size_t gone_ = 0;
     time_point moved_at_{};
     time_point refused_at_{};
-    time_point turn_at_{}; // see repeat_refused()
-    int left_in_turn_ = 0;
-    time_point hurry_again_at_{}; // see note_write()
+    time_point repeated_until_{}; // see repeat_some_refused()
+    time_point hurried_at_{};     // see note_write()
 };
 
 } // namespace distlock::detail
