@@ -4,6 +4,8 @@
 #include <gtest/gtest.h>
 
 #include <cstddef>
+#include <cstring>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -27,6 +29,17 @@ bool is_refused(std::string_view octets) {
     hiredis_reader reader{largest};
     reader.feed(octets);
     return !reader.next() && reader.failed() && !reader.failure().empty();
+}
+
+TEST(HiredisReader, notices_a_reader_of_the_other_major_version) {
+    const std::unique_ptr<redisReader, decltype(&redisReaderFree)> real{redisReaderCreate(), &redisReaderFree};
+    EXPECT_TRUE(hiredis_reader::fits_our_header(*real));
+    // What the other version has behind `maxbuf`: its limit for arrays, or zeros.
+    redisReader other{};
+    const long long first = HIREDIS_MAJOR == 0 ? (1LL << 32) - 1 : 0;
+    std::memcpy(reinterpret_cast<char*>(&other) + offsetof(redisReader, maxbuf) + sizeof other.maxbuf, &first,
+                sizeof first);
+    EXPECT_FALSE(hiredis_reader::fits_our_header(other));
 }
 
 TEST(HiredisReader, reads_the_six_kinds) {

@@ -33,6 +33,11 @@ public:
         if (!reader_) {
             throw std::bad_alloc{};
         }
+        if (!fits_our_header(*reader_)) {
+            failure_ = "distlock was compiled for another version of hiredis than this program uses; build it again "
+                       "with that one";
+            return;
+        }
         functions_ = *reader_->fn;
         make_array_ = functions_.createArray;
         functions_.createArray = &bounded_array;
@@ -81,6 +86,17 @@ public:
     std::string_view failure() const noexcept { return failure_; }
     /// The number of octets behind the last reply.
     std::size_t unread() const noexcept { return unread_; }
+
+    /// True if a new reader has the layout that we were compiled for. That has changed behind `maxbuf` (read.h): hiredis 0.14 has an array of tasks
+    /// there, all zero, and 1.0 a limit and other members. We only look at octets that both versions allocate.
+    template <class Reader>
+    static bool fits_our_header(const Reader& made) noexcept {
+        if constexpr (requires { made.rstack; }) {
+            return made.rstack[0].type == 0 && made.rstack[0].elements == 0;
+        } else {
+            return made.ridx == -1;
+        }
+    }
 
     /// Converts a reply that hiredis has read. Returns nullopt for types that only RESP3 has.
     static std::optional<reply> converted(const redisReply& raw) {
