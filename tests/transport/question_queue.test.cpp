@@ -381,7 +381,7 @@ TEST_F(QuestionQueue, nonsense_is_the_oldest_questions_and_the_others_have_no_an
     const auto first = ask({"GET", "a"});
     const auto second = ask({"GET", "b"});
     send();
-    all.lose_stream(errc::protocol, why);
+    all.lose_stream(errc::protocol, why, true);
     EXPECT_EQ(first->ec, errc::protocol);
     EXPECT_EQ(second->ec, errc::unknown_outcome);
 }
@@ -390,7 +390,7 @@ TEST_F(QuestionQueue, any_other_error_is_that_of_all_questions) {
     ask({"GET", "a"});
     const auto second = ask({"GET", "b"});
     send();
-    all.lose_stream(errc::unreachable, why);
+    all.lose_stream(errc::unreachable, why, true);
     EXPECT_EQ(second->ec, errc::unreachable);
 }
 
@@ -399,7 +399,7 @@ TEST_F(QuestionQueue, commands_that_the_server_has_not_seen_keep_their_order) {
     ask({"B"});
     send(0);
     ask({"C"});
-    EXPECT_FALSE(all.lose_stream(errc::unknown_outcome, why));
+    EXPECT_FALSE(all.lose_stream(errc::unknown_outcome, why, true));
     EXPECT_EQ(send(), "*1\r\n$1\r\nA\r\n*1\r\n$1\r\nB\r\n*1\r\n$1\r\nC\r\n");
 }
 

@@ -190,8 +190,9 @@ public:
         return count - std::min(count, out_.size() - gone_); // another thread may be about to send the undo
     }
 
-    /// Called when the connection has broken; `by_server`: the other side has ended it. Returns true if the server may still carry out some of what was sent.
-    bool lose_stream(std::error_code ec, const words& why, bool by_server = false) noexcept {
+    /// Called when the connection has broken; `by_server`: the other side has ended it. Returns true if the server may still carry out some of
+    /// what was sent.
+    bool lose_stream(std::error_code ec, const words& why, bool by_server) noexcept {
         if (is_far_behind()) { // the next connection would hold them back too, for as long as writes are paused
             withdraw_attempts(why);
         }
