@@ -3,6 +3,7 @@
 // After a few cycles, locking and unlocking allocates no more memory with operator new. hiredis allocates its replies
 // with malloc, which is not counted; operator new is used by the library alone.
 #include "support/allocations.hpp"
+#include "support/in_a_fork.hpp"
 #include "support/server_test.hpp"
 
 #include "distlock/hiredis.hpp"
@@ -10,10 +11,13 @@
 
 #include <gtest/gtest.h>
 
+#include <chrono>
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <new>
 #include <string>
+#include <system_error>
 
 namespace distlock::test {
 namespace {
@@ -105,6 +109,39 @@ TEST_F(Allocation, NoneForExtend) {
     redis_lock lock{redis, key_, options_};
     lock.lock();
     EXPECT_EQ(steady([&] { EXPECT_TRUE(lock.extend()); }), 0U);
+    EXPECT_EQ(lock.release(), release_outcome::released);
+}
+
+TEST_F(Allocation, OneThatFailsInAForkedChildDoesNotReleaseTheParentsLock) {
+    if (!test::allocations_are_ours) {
+        GTEST_SKIP() << "this sanitizer has its own operator new";
+    }
+    using namespace std::chrono_literals;
+    hiredis_connection redis{server().url_unix()};
+    redis_lock lock{redis, key_, {.ttl = 1h}};
+    // After a wait, the next one begins in the line. That allocates memory before it makes a token.
+    ask({"SET", key_, "another", "PX", "300"});
+    lock.lock();
+    constexpr int none_has_failed = 1;
+    int result = 0;
+    for (std::uint64_t n = 1; result == 0; ++n) {
+        result = in_a_fork([&] {
+            bool has_failed = false;
+            try {
+                const failing_allocation one{n};
+                std::error_code ec;
+                has_failed = lock.try_lock_for(1ms, ec) || one.has_failed();
+            } catch (const std::bad_alloc&) {
+                has_failed = true;
+            }
+            redis_lock later{redis, "later"};
+            later.lock();
+            later.release();
+            return has_failed ? 0 : none_has_failed;
+        });
+        ASSERT_EQ(ask({"GET", key_}).text(), lock.token()) << n;
+    }
+    EXPECT_EQ(result, none_has_failed);
     EXPECT_EQ(lock.release(), release_outcome::released);
 }
 
