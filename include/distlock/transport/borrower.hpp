@@ -161,8 +161,7 @@ public:
     }
     /// The same for a release that the caller repeats by itself if necessary. Releases that are sent together share the text of their script.
     handle ask_to_release(std::span<const std::string_view> argv) {
-        auto asked = write(argv, command_timeout());
-        asked->cut_out_script(protocol::script_of_release(argv));
+        auto asked = write_release(argv);
         common().ask(asked, {});
         return asked;
     }
@@ -180,9 +179,8 @@ public:
     }
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         const auto ask_release = [&] {
-            auto made = write(argv, command_timeout());
+            auto made = write_release(argv);
             made->is_release = true;
-            made->cut_out_script(protocol::script_of_release(argv));
             common().ask(made, deadline);
             return made;
         };
@@ -341,6 +339,11 @@ private:
         }
         made->write(argv, patience, std::exchange(is_asking_, false));
         made->takes_a_lock = protocol::takes_a_lock(argv);
+        return made;
+    }
+    handle write_release(std::span<const std::string_view> argv) {
+        auto made = write(argv, command_timeout());
+        made->cut_out_script(protocol::script_of_release(argv));
         return made;
     }
     void post(handle asked) {
