@@ -25,10 +25,6 @@ inline distlock::pool<> connections_for(const options& chosen) {
     if (distlock::parse_url(chosen.url).tls) {
 #ifdef WITH_LOCK_HAS_TLS
         options.tls = distlock::openssl{};
-        // After a time-out the library gives each handshake up to four times as long, and one that hangs keeps a free lock idle for all of it.
-        if (chosen.wait.value_or(10s) >= 10s) {
-            options.connect_timeout = 1s;
-        }
 #else
         throw std::runtime_error{"rediss:// needs OpenSSL, and this with_lock was built without it"};
 #endif
