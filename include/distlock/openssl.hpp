@@ -15,6 +15,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <filesystem>
 #include <memory>
 #include <string>
 #include <system_error>
@@ -83,7 +84,11 @@ private:
             if (::access((ca_directory + "/.").c_str(), X_OK) != 0) { // OpenSSL only looks there during a handshake
                 refuse(ca_directory + ": " + std::generic_category().message(errno));
             }
-            require(SSL_CTX_load_verify_locations(context, nullptr, ca_directory.c_str()) == 1, ca_directory);
+            // The program may change its directory before then. But OpenSSL splits the path at each colon (crypto/x509/by_dir.c).
+            std::error_code ec;
+            const auto whole = std::filesystem::absolute(ca_directory, ec).string();
+            const auto& path = ec || whole.find(':') != whole.npos ? ca_directory : whole;
+            require(SSL_CTX_load_verify_locations(context, nullptr, path.c_str()) == 1, ca_directory);
         }
         if (ca_file.empty() && ca_directory.empty()) {
             require(SSL_CTX_set_default_verify_paths(context) == 1, "the system's certificates");

@@ -27,6 +27,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdlib>
+#include <filesystem>
 #include <functional>
 #include <limits>
 #include <memory>
@@ -101,6 +102,15 @@ TEST_F(OpenSsl, TheHostIsVerifiedByNameOrAddress) {
 
     hiredis_connection by_directory{server().url_tcp(), exactly({.ca_directory = trusted().ca_directory()})};
     EXPECT_EQ(run(by_directory, {"PING"}), reply::status("PONG")) << by_directory.last_error();
+}
+
+TEST_F(OpenSsl, ARelativeDirectoryOutlastsAChangeOfTheWorkingDirectory) {
+    const auto before = std::filesystem::current_path();
+    std::filesystem::current_path(trusted().ca_directory());
+    const auto options = exactly({.ca_directory = "."});
+    std::filesystem::current_path(before);
+    hiredis_connection connection{server().url_tcp(), options};
+    EXPECT_EQ(run(connection, {"PING"}), reply::status("PONG")) << connection.last_error();
 }
 
 TEST_F(OpenSsl, TheNameCanBeSaid) {
