@@ -425,6 +425,21 @@ TEST_F(HiredisConnection, MovesOnFromAnAddressThatAcceptsButNeverAnswers) {
     }
 }
 
+TEST_F(HiredisConnection, MovesOnFromTheAddressThatWasSilentAndNotFromADeadOneBeforeIt) {
+    const auto silent = listen_at_second_address(server().port(), 100);
+    const endpoint host{.host = test::host_with_four_addresses, .port = static_cast<std::uint16_t>(server().port())};
+    detail::connector to_host;
+    std::string why;
+    for (const auto expected : {1U, 2U, 1U, 2U, 1U}) {
+        ASSERT_EQ(to_host.go_on(host, lease_clock::now() + plenty, why), stream::progress::connected);
+        sockaddr_in peer{};
+        socklen_t size = sizeof peer;
+        ASSERT_EQ(::getpeername(to_host.take().descriptor(), reinterpret_cast<sockaddr*>(&peer), &size), 0);
+        EXPECT_EQ(ntohl(peer.sin_addr.s_addr) % 256, expected);
+        to_host.move_on();
+    }
+}
+
 TEST_F(HiredisConnection, FullUnixQueueEndsAtTheTimeOutToo) {
     const test::temp_dir dir;
     const auto path = (dir.path() / "s").string();

@@ -5,6 +5,7 @@
 #include <netdb.h>
 
 #include <condition_variable>
+#include <initializer_list>
 #include <mutex>
 #include <string_view>
 #include <utility>
@@ -24,18 +25,26 @@ extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo
     if (hints == nullptr || (hints->ai_flags & AI_NUMERICHOST) == 0) {
         std::unique_lock lock{mutex};
         changed.wait(lock, [] { return !is_silent; });
-        const auto find_both = [&](const char* first, const char* second) {
-            const int code = real(first, service, hints, found);
-            return code != 0 ? code : real(second, service, hints, &(*found)->ai_next);
+        const auto find_all = [&](std::initializer_list<const char*> addresses) {
+            for (const auto* const each : addresses) {
+                if (const int code = real(each, service, hints, found); code != 0) {
+                    return code;
+                }
+                found = &(*found)->ai_next;
+            }
+            return 0;
         };
         const std::string_view host = name != nullptr ? name : "";
         if (host == distlock::test::host_with_two_addresses) {
             static std::pair order{"127.0.0.1", "127.0.0.2"};
             std::swap(order.first, order.second);
-            return find_both(order.first, order.second);
+            return find_all({order.first, order.second});
         }
         if (host == distlock::test::host_with_ordered_addresses) {
-            return find_both("127.0.0.2", "127.0.0.1");
+            return find_all({"127.0.0.2", "127.0.0.1"});
+        }
+        if (host == distlock::test::host_with_four_addresses) {
+            return find_all({"127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4"});
         }
     }
     return real(name, service, hints, found);

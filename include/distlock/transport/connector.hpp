@@ -73,21 +73,26 @@ public:
 
     /// True while an address that was tried has not answered.
     bool is_waiting() const noexcept { return !attempts_.empty(); }
-    /// From now on, attempts begin with the next address.
-    void move_on() noexcept { ++first_; }
+    /// From now on, attempts begin behind the address that has connected, or with the next one if none has.
+    void move_on() noexcept { first_ += 1 + std::exchange(skipped_, 0); }
 
     /// Appends what poll(2) has to watch for this object.
     void watch(std::vector<pollfd>& entries) const {
         for (const auto& each : attempts_) {
-            entries.push_back({each.descriptor(), POLLOUT, 0});
+            entries.push_back({each.over.descriptor(), POLLOUT, 0});
         }
     }
 
 private:
     static constexpr std::chrono::milliseconds head_start{100};
 
+    struct attempt {
+        socket over;
+        std::size_t skipped; ///< how many addresses were tried before
+    };
+
     bool find_addresses(const endpoint& to, time_point until, std::string& why) {
-        next_ = 0;
+        next_ = skipped_ = 0;
         next_at_ = {};
         if (to.path.empty()) {
             addresses_ = lookup_.find(to, until, why);
@@ -162,7 +167,7 @@ private:
             set_tcp_options(made);
         }
         why = std::generic_category().message(ETIMEDOUT);
-        attempts_.push_back(std::move(made));
+        attempts_.push_back({std::move(made), next_ - 1});
     }
 
     /// Waits until an attempt succeeds or fails, or until `wake`. Returns true if a socket is connected.
@@ -178,7 +183,8 @@ private:
             socklen_t length = sizeof error;
             ::getsockopt(entries_[i].fd, SOL_SOCKET, SO_ERROR, &error, &length);
             if (error == 0) {
-                connected_ = std::move(attempts_[i]);
+                connected_ = std::move(attempts_[i].over);
+                skipped_ = attempts_[i].skipped;
                 // Makes the socket blocking, so that receiving takes only one system call. send() still never blocks.
                 ::fcntl(connected_.descriptor(), F_SETFL, ::fcntl(connected_.descriptor(), F_GETFL) & ~O_NONBLOCK);
                 return true;
@@ -192,10 +198,11 @@ private:
 
     lookup lookup_;
     std::vector<socket_address> addresses_;
-    std::size_t first_ = 0; // the address to begin with
-    std::size_t next_ = 0;  // how many have been tried
+    std::size_t first_ = 0;   // the address to begin with
+    std::size_t next_ = 0;    // how many have been tried
+    std::size_t skipped_ = 0; // before the one that has connected
     time_point next_at_{};
-    std::vector<socket> attempts_;
+    std::vector<attempt> attempts_;
     std::vector<pollfd> entries_;
     socket connected_;
 };
