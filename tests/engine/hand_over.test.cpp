@@ -354,6 +354,27 @@ TEST_F(HandOver, a_token_that_this_object_has_unlocked_is_not_adopted_again) {
     redis.expect_done();
 }
 
+TEST_F(HandOver, nor_is_a_lost_one_whose_release_was_tried) {
+    acquire();
+    manual_clock::advance(10s);
+    redis.expect(adopt_script(given)).answers(gone());
+    redis.expect(del(token)).fails(errc::unknown_outcome);
+    EXPECT_FALSE(lock->adopt(given));
+    redis.expect(del(token)).answers(yes());
+    EXPECT_FALSE(lock->adopt(token));
+    redis.expect_done();
+}
+
+TEST_F(HandOver, a_lost_token_that_could_not_be_adopted_again_is_still_released) {
+    acquire();
+    manual_clock::advance(10s);
+    redis.expect(adopt_script(token)).fails(errc::unreachable);
+    EXPECT_FALSE(lock->adopt(token, ec));
+    redis.expect(del(token)).answers(yes());
+    lock.reset();
+    redis.expect_done();
+}
+
 TEST_F(HandOver, a_token_that_is_adopted_again_and_handed_on_is_not_released) {
     acquire();
     manual_clock::advance(10s);

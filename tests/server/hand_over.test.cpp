@@ -77,6 +77,25 @@ TEST_F(HandOverScenarios, an_adoption_never_cuts_the_lease_short) {
     EXPECT_EQ(taker.release(), release_outcome::released);
 }
 
+TEST_F(HandOverScenarios, a_lost_lease_is_not_adopted_again_while_the_connection_repeats_its_release) {
+    lock_type giver{conn, "k", {.ttl = 1h}};
+    lock_type taker{other_conn, "k", {.ttl = 500ms}};
+    giver.lock();
+    const auto token = giver.detach();
+    ASSERT_TRUE(taker.adopt(token));
+    ASSERT_TRUE(eventually([&] { return !taker.owns_lock(); }));
+    ask({"ACL", "SETUSER", "default", "-del", "-pexpire"});
+    std::error_code ec;
+    EXPECT_FALSE(taker.adopt(token, ec));
+    EXPECT_EQ(ec, errc::refused);
+    ask({"ACL", "SETUSER", "default", "+pexpire"});
+    EXPECT_FALSE(taker.adopt(token));
+    ask({"ACL", "SETUSER", "default", "+@all"});
+    lock_type later{other_conn, "k"};
+    EXPECT_TRUE(later.try_lock_for(5s));
+    EXPECT_EQ(later.release(ec), release_outcome::released);
+}
+
 TEST_F(HandOverScenarios, an_adopt_that_fails_does_not_keep_the_key_of_a_lost_lease) {
     semaphore giver{conn, "k", 3, {.ttl = 1h}};
     semaphore taker{other_conn, "k", 3, {.ttl = 500ms}};

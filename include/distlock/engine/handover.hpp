@@ -57,14 +57,13 @@ public:
     bool adopt(std::string given, std::error_code& ec) {
         ec.clear();
         lease_.owe_leftovers();
-        if (lease_.releases().was_last(given)) { // the key may still be there, but the release may be on its way too
+        if (lease_.releases().has_sent(given)) { // the key may still be there, but the release may be on its way too
             lease_.pay_debts(lease_.io_deadline());
             return false;
         }
         token_ = std::move(given);
         const bool adopted = take_over(ec);
-        if (ec) { // the caller may try this token again, or may never use this lock again
-            lease_.releases().forgive(token_);
+        if (ec) { // the caller may never use this lock again
             lease_.entrust_debts();
         }
         if (!adopted) {
