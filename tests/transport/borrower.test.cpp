@@ -214,6 +214,23 @@ TEST_F(BorrowerWithReleases, all_bring_it_once_a_hash_was_refused) {
     EXPECT_EQ(heard(), "EF") << "also after the next login";
 }
 
+TEST_F(BorrowerWithReleases, go_on_sharing_a_script_that_was_unknown_because_its_text_was_refused) {
+    there.answer = [](const argv& words) {
+        return words.back() == "a" ? "-MOVED 1 there:1\r\n" : words[0] == "EVALSHA" ? "-NOSCRIPT no\r\n" : "+OK\r\n";
+    };
+    release("a");
+    release("b");
+    EXPECT_TRUE(lock.receive(in(1s), ec).is_error());
+    expect_answers(1);
+    EXPECT_EQ(heard(), "AbB");
+    for (const auto* const expected : {"CdD", "CD"}) { // this time the text has run, so the hash should be known
+        release("c");
+        release("d");
+        expect_answers(2);
+        EXPECT_EQ(heard(), expected);
+    }
+}
+
 TEST_F(Borrower, replies_come_in_the_order_of_the_commands) {
     there.answer = [n = 0](const argv&) mutable { return ":" + std::to_string(++n) + "\r\n"; };
     for (int i = 0; i < 3; ++i) {

@@ -241,6 +241,13 @@ TEST_F(ConversationFarBehind, sends_a_release_as_soon_as_the_attempt_ahead_of_it
     EXPECT_TRUE(release->is_sent());
 }
 
+TEST_F(ConversationFarBehind, tells_a_command_behind_such_an_attempt_why_it_was_not_sent) {
+    ask({"SET", "new"});
+    const auto behind = ask({"PING"});
+    with->give_up(*behind);
+    expect_failure(behind, errc::unreachable, "not sent, because the server has not answered earlier commands yet");
+}
+
 TEST_F(ConversationFarBehind, an_attempt_does_not_wait_through_one_connection_after_another) {
     there.is_silent = false;
     there.answers.clear();

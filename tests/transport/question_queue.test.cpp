@@ -403,6 +403,16 @@ TEST_F(QuestionQueue, commands_that_the_server_has_not_seen_keep_their_order) {
     EXPECT_EQ(send(), "*1\r\n$1\r\nA\r\n*1\r\n$1\r\nB\r\n*1\r\n$1\r\nC\r\n");
 }
 
+TEST_F(QuestionQueue, one_of_them_that_was_given_up_is_not_sent_over_the_next_connection) {
+    const auto given_up = ask({"A"});
+    ask({"B"});
+    send(0);
+    all.note_abandoned(*given_up);
+    break_stream();
+    EXPECT_EQ(given_up->ec, errc::unreachable);
+    EXPECT_EQ(send(), "*1\r\n$1\r\nB\r\n");
+}
+
 TEST_F(QuestionQueue, a_failed_attempt_to_connect_counts_for_the_commands_of_its_first_50_ms) {
     const auto asked = ask({"PING"});
     all.refuse_unsent({}, errc::unreachable, why, set_clock::now() - 50ms);

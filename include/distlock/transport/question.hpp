@@ -42,6 +42,7 @@ struct question {
         replies = is_asking ? 2 : 1; // ASKING has its own
         patience = longest_silence;
         is_release = takes_a_lock = was_refused = was_repeated = false;
+        is_wanted = true;
         script = nullptr;
         cuts = 0;
         sent_at = {};
@@ -125,6 +126,7 @@ struct question {
     std::uint32_t heard = 0;     ///< how many of them have arrived
     reply coming{};              ///< the last of them
     bool is_release = false;     ///< has to be carried out, even if late or twice
+    bool is_wanted = true;       ///< false if its caller has given up, and it is no release
     bool takes_a_lock = false;   ///< not sent if we have no right to release it
     bool was_refused = false;    ///< connecting has failed since it was queued
     bool was_sent_early = false; ///< before the login was complete

@@ -59,7 +59,10 @@ public:
         unsent_.push_back(std::move(one));
     }
     /// Called when the reply to a command that was sent is not wanted any more, or will never come.
-    void note_abandoned(const question_type& which) noexcept { abandoned_ += which.takes_a_lock ? 1 : 0; }
+    void note_abandoned(question_type& which) noexcept {
+        which.is_wanted = which.is_release;
+        abandoned_ += which.takes_a_lock ? 1 : 0;
+    }
     /// Removes a command that has not been sent, so that it never will be. It fails with errc::unreachable.
     void withdraw(question_type& which, const words& why) noexcept {
         settle(unsent_.take(which), errc::unreachable, why);
@@ -128,9 +131,11 @@ public:
         forget_releases(whose->sent_at);
         if (!whose->was_sent_by_hash) {
             std::erase(texts_under_way_, whose->script);
+            was_text_refused_ = was_text_refused_ || (whose->script != nullptr && whose->coming.is_error());
         } else if (whose->coming.is_error() &&
                    protocol::remedy_for(whose->coming.text()) == protocol::remedy::whole_text) {
-            shares_texts_ = false; // EVALSHA is forbidden, or a proxy leads to several servers
+            // A server that has refused the text cannot know its hash. Otherwise EVALSHA is forbidden, or a proxy leads to several servers.
+            shares_texts_ = shares_texts_ && was_text_refused_ && protocol::has_code(whose->coming.text(), "NOSCRIPT");
             whose->sent_at = {};
             unsent_.push_back(std::move(whose));
             return true;
@@ -201,6 +206,10 @@ public:
             asked_.last()->sent_at = {};
             asked_.last()->set_stream(0);
             unsent_.push_front(asked_.take(*asked_.last()));
+            // Releases go first after a reconnect, so an attempt would come after its undo.
+            if (!unsent_.first()->is_wanted) {
+                withdraw(*unsent_.first(), why);
+            }
         }
         out_.clear();
         gone_ = 0;
@@ -326,6 +335,7 @@ private:
     /// Releases bring their script along, because nobody may be left to read the answer NOSCRIPT. But a backlog of them would fill the network, so
     /// those behind an unanswered one with the same script go by its hash.
     void append(question_type& next) {
+        was_text_refused_ = was_text_refused_ && !asked_.empty();
         const bool is_under_way = std::ranges::count(texts_under_way_, next.script) > 0;
         texts_under_way_.reserve(texts_under_way_.size() + 1); // nothing may fail once the command is appended
         next.append_to(out_, is_under_way && shares_texts_);
@@ -401,6 +411,7 @@ private:
     std::string_view refusal_;                             // of the latest release: a code from the table of errors
     std::vector<const protocol::script*> texts_under_way_; // of releases in asked_
     bool shares_texts_ = true;
+    bool was_text_refused_ = false; // since the server last had answered everything
     bool keeps_releases_;
     chain<question_type> kept_; // carried out, but maybe unknown to the next master
     std::size_t kept_count_ = 0;
