@@ -218,6 +218,30 @@ TEST_F(Voter, sends_no_acquire_to_a_master_that_is_late) {
     EXPECT_EQ(master.sent(), 3U);
 }
 
+TEST_F(Voter, holds_back_an_acquire_while_the_master_is_a_second_behind_with_other_locks) {
+    struct shared_master : fake_master {
+        lease_clock::duration backlog() const { return behind_by; }
+        static void wait_any(std::span<shared_master* const> /*which*/, lease_clock::time_point /*until*/) {}
+        lease_clock::duration behind_by = 1001ms;
+    } slow;
+    detail::voter<shared_master, manual_clock> newcomer{slow, vote, patience};
+    newcomer.begin(extension);
+    newcomer.go_on(extension);
+    EXPECT_EQ(slow.sent(), 1U) << "a lease may depend on it";
+    newcomer.begin(acquire);
+    newcomer.go_on(acquire);
+    EXPECT_EQ(vote.is, state::to_be_asked);
+    EXPECT_EQ(slow.sent(), 1U);
+    slow.behind_by = 1s;
+    newcomer.go_on(acquire);
+    EXPECT_EQ(slow.sent(), 2U);
+    slow.behind_by = 2s;
+    manual_clock::advance(patience);
+    newcomer.begin(acquire);
+    newcomer.go_on(acquire);
+    EXPECT_EQ(vote.is, state::not_sent) << "a master that is silent is not waited for";
+}
+
 TEST_F(Voter, gives_a_master_new_time_for_what_it_owes_when_it_is_connected_again) {
     ask(release);
     for (const bool is_down : {false, true}) {

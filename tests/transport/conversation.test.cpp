@@ -86,6 +86,17 @@ TEST_F(Conversation, a_caller_that_comes_back_late_reads_on_while_replies_have_a
     EXPECT_TRUE(wait(second));
 }
 
+TEST_F(Conversation, its_backlog_is_the_age_of_the_oldest_command_without_a_reply) {
+    open();
+    EXPECT_EQ(with->backlog(), 0s);
+    there.is_silent = true;
+    for (const auto age : {300ms, 600ms}) {
+        ask({"PING"});
+        waiting_clock::time += 300ms;
+        EXPECT_EQ(with->backlog(), age);
+    }
+}
+
 // Its address may lead to the next master by now.
 TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_in_a_loop) {
     open();

@@ -103,7 +103,7 @@ public:
     }
 
     bool is_asked() const noexcept { return vote_.is == vote::state::asked; }
-    /// True if go_on() could not send the command yet, because the connection is still being made or checked.
+    /// True if go_on() could not send the command yet, because the connection is still being made or checked, or is far behind.
     bool is_connecting() const noexcept { return vote_.is == vote::state::to_be_asked; }
     /// For how long earlier rounds have waited for the connection.
     duration waited_for() const noexcept { return waited_for_; }
@@ -154,6 +154,15 @@ private:
         }
     }
 
+    /// True if the commands of all locks together keep it so busy that a new one would be answered far too late.
+    bool is_behind() {
+        if constexpr (requires { conn_.backlog(); }) {
+            return conn_.backlog() > std::max<duration>(2 * patience_, std::chrono::seconds{1});
+        } else {
+            return false;
+        }
+    }
+
     bool stays_away() {
         if constexpr (requires { conn_.has_failed(); }) {
             return conn_.has_failed();
@@ -190,6 +199,11 @@ private:
         }
         if (before != readiness::now) {
             owes_since_ = now; // unanswered releases may only just have been sent again, over the new connection
+        }
+        // Look again in this round, because another thread may be about to read the replies.
+        if (grants && !is_late() && is_behind()) {
+            vote_.become(vote::state::to_be_asked, "it still owes an answer");
+            return;
         }
         waited_for_ = {};
         // A master that hangs runs all commands it was sent as soon as it goes on. So do not send it one acquire after another.

@@ -250,6 +250,8 @@ public:
     bool has_failed() { return common().has_failed(); }
     /// When the latest reply has arrived, for whichever lock.
     time_point heard_at() { return common().heard_at(); }
+    /// See conversation.
+    lease_clock::duration backlog() { return common().backlog(); }
     /// Connects, sends and reads as far as that is possible without waiting.
     void go_on() { common().go_on(); }
     /// Waits until ready() or try_receive() of one of them may make progress, or until `until`, but never longer than 5 ms.
