@@ -427,16 +427,20 @@ TEST_F(HiredisConnection, MovesOnFromAnAddressThatAcceptsButNeverAnswers) {
 
 TEST_F(HiredisConnection, MovesOnFromTheAddressThatWasSilentAndNotFromADeadOneBeforeIt) {
     const auto silent = listen_at_second_address(server().port(), 100);
-    const endpoint host{.host = test::host_with_four_addresses, .port = static_cast<std::uint16_t>(server().port())};
-    detail::connector to_host;
-    std::string why;
-    for (const auto expected : {1U, 2U, 1U, 2U, 1U}) {
-        ASSERT_EQ(to_host.go_on(host, lease_clock::now() + plenty, why), stream::progress::connected);
-        sockaddr_in peer{};
-        socklen_t size = sizeof peer;
-        ASSERT_EQ(::getpeername(to_host.take().descriptor(), reinterpret_cast<sockaddr*>(&peer), &size), 0);
-        EXPECT_EQ(ntohl(peer.sin_addr.s_addr) % 256, expected);
-        to_host.move_on();
+    const auto port = static_cast<std::uint16_t>(server().port());
+    for (auto [host, expected] :
+         {std::pair{test::host_with_four_addresses, 1U}, {test::host_with_ordered_addresses, 2U}}) {
+        detail::connector to_host;
+        std::string why;
+        for (int i = 0; i < 5; ++i, expected = 3 - expected) {
+            ASSERT_EQ(to_host.go_on({.host = host, .port = port}, lease_clock::now() + plenty, why),
+                      stream::progress::connected);
+            sockaddr_in peer{};
+            socklen_t size = sizeof peer;
+            ASSERT_EQ(::getpeername(to_host.take().descriptor(), reinterpret_cast<sockaddr*>(&peer), &size), 0);
+            EXPECT_EQ(ntohl(peer.sin_addr.s_addr) % 256, expected) << host;
+            to_host.move_on();
+        }
     }
 }
 

@@ -21,6 +21,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstring>
+#include <optional>
 #include <string>
 #include <system_error>
 #include <utility>
@@ -73,8 +74,8 @@ public:
 
     /// True while an address that was tried has not answered.
     bool is_waiting() const noexcept { return !attempts_.empty(); }
-    /// From now on, attempts begin behind the address that has connected, or with the next one if none has.
-    void move_on() noexcept { first_ += 1 + std::exchange(skipped_, 0); }
+    /// From now on, attempts begin behind the address that has connected, or behind the first one if none has.
+    void move_on() noexcept { begins_behind_ = current_; }
 
     /// Appends what poll(2) has to watch for this object.
     void watch(std::vector<pollfd>& entries) const {
@@ -88,18 +89,21 @@ private:
 
     struct attempt {
         socket over;
-        std::size_t skipped; ///< how many addresses were tried before
+        socket_address to;
     };
 
     bool find_addresses(const endpoint& to, time_point until, std::string& why) {
-        next_ = skipped_ = 0;
+        next_ = 0;
         next_at_ = {};
         if (to.path.empty()) {
             addresses_ = lookup_.find(to, until, why);
-            if (first_ > 0) { // a name server may change their order each time
-                std::ranges::sort(addresses_, [](const auto& a, const auto& b) {
+            if (begins_behind_) { // a name server may change their order each time
+                const auto is_before = [](const socket_address& a, const socket_address& b) {
                     return std::memcmp(a.get(), b.get(), std::min(a.size, b.size)) < 0;
-                });
+                };
+                std::ranges::sort(addresses_, is_before);
+                const auto first = std::ranges::upper_bound(addresses_, *begins_behind_, is_before);
+                std::rotate(addresses_.begin(), first, addresses_.end());
             }
             return !addresses_.empty();
         }
@@ -145,7 +149,8 @@ private:
     }
 
     void begin_next(std::string& why) {
-        const auto& address = addresses_[(first_ + next_) % addresses_.size()];
+        const auto& address = addresses_[next_];
+        current_ = addresses_.front();
         const int family = address.get()->sa_family;
         const int fd = above_standard_streams(on_this_system::stream_socket(family));
         const int error = fd < 0 || ::connect(fd, address.get(), address.size) != 0 ? errno : 0;
@@ -167,7 +172,7 @@ private:
             set_tcp_options(made);
         }
         why = std::generic_category().message(ETIMEDOUT);
-        attempts_.push_back({std::move(made), next_ - 1});
+        attempts_.push_back({std::move(made), address});
     }
 
     /// Waits until an attempt succeeds or fails, or until `wake`. Returns true if a socket is connected.
@@ -184,7 +189,7 @@ private:
             ::getsockopt(entries_[i].fd, SOL_SOCKET, SO_ERROR, &error, &length);
             if (error == 0) {
                 connected_ = std::move(attempts_[i].over);
-                skipped_ = attempts_[i].skipped;
+                current_ = attempts_[i].to;
                 // Makes the socket blocking, so that receiving takes only one system call. send() still never blocks.
                 ::fcntl(connected_.descriptor(), F_SETFL, ::fcntl(connected_.descriptor(), F_GETFL) & ~O_NONBLOCK);
                 return true;
@@ -198,9 +203,9 @@ private:
 
     lookup lookup_;
     std::vector<socket_address> addresses_;
-    std::size_t first_ = 0;   // the address to begin with
-    std::size_t next_ = 0;    // how many have been tried
-    std::size_t skipped_ = 0; // before the one that has connected
+    std::optional<socket_address> begins_behind_;
+    socket_address current_; // the one that has connected, or else the first that was tried
+    std::size_t next_ = 0;   // how many have been tried
     time_point next_at_{};
     std::vector<attempt> attempts_;
     std::vector<pollfd> entries_;
