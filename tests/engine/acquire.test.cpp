@@ -642,7 +642,8 @@ TEST_F(Acquire, a_redirection_names_the_cure) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     redis.expect(set(any())).answers(reply::error("MOVED 3999 127.0.0.1:6381"));
     EXPECT_FALSE(lock.try_lock(ec));
-    EXPECT_TRUE(lock.last_error().ends_with("MOVED 3999 127.0.0.1:6381 (a cluster needs a cluster_connection)"))
+    EXPECT_TRUE(lock.last_error().ends_with(
+        "MOVED 3999 127.0.0.1:6381 (a cluster needs a cluster_connection, or redis+cluster:// for a distlock::mutex)"))
         << lock.last_error();
 }
 
