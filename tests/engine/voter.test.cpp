@@ -222,7 +222,9 @@ TEST_F(Voter, holds_back_an_acquire_while_the_master_is_a_second_behind_with_oth
     struct shared_master : fake_master {
         lease_clock::duration backlog() const { return behind_by; }
         static void wait_any(std::span<shared_master* const> /*which*/, lease_clock::time_point /*until*/) {}
+        void go_on() { ++reads; }
         lease_clock::duration behind_by = 1001ms;
+        int reads = 0;
     } slow;
     detail::voter<shared_master, manual_clock> newcomer{slow, vote, patience};
     newcomer.begin(extension);
@@ -232,6 +234,7 @@ TEST_F(Voter, holds_back_an_acquire_while_the_master_is_a_second_behind_with_oth
     newcomer.go_on(acquire);
     EXPECT_EQ(vote.is, state::to_be_asked);
     EXPECT_EQ(slow.sent(), 1U);
+    EXPECT_EQ(slow.reads, 1) << "unread replies would keep the round from sleeping";
     slow.behind_by = 1s;
     newcomer.go_on(acquire);
     EXPECT_EQ(slow.sent(), 2U);

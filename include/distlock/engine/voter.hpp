@@ -157,10 +157,13 @@ private:
     /// True if the commands of all locks together keep it so busy that a new one would be answered far too late.
     bool is_behind() {
         if constexpr (requires { conn_.backlog(); }) {
-            return conn_.backlog() > std::max<duration>(2 * patience_, std::chrono::seconds{1});
-        } else {
-            return false;
+            if (conn_.backlog() > std::max<duration>(2 * patience_, std::chrono::seconds{1})) {
+                conn_
+                    .go_on(); // the round waits for this connection, and replies that nobody reads would wake it at once
+                return true;
+            }
         }
+        return false;
     }
 
     bool stays_away() {
