@@ -25,6 +25,8 @@
 namespace distlock::detail {
 
 /// One master of a quorum: sends it a command and reads its vote, both without waiting. Reconnects along the way.
+///
+/// (This is one long class because each step has to keep the vote, and what the master may hold, in agreement with what was sent.)
 template <parallel_connection Conn, clock_source Clock>
 class voter {
 public:
@@ -158,8 +160,8 @@ private:
     bool is_behind() {
         if constexpr (requires { conn_.backlog(); }) {
             if (conn_.backlog() > std::max<duration>(2 * patience_, std::chrono::seconds{1})) {
-                conn_
-                    .go_on(); // the round waits for this connection, and replies that nobody reads would wake it at once
+                // The round waits for this connection, and replies that nobody reads would wake it at once.
+                conn_.go_on();
                 return true;
             }
         }
