@@ -28,7 +28,8 @@ namespace distlock {
 ///     distlock::hiredis_connection redis{"rediss://cache.example.net:6380", {.tls = distlock::openssl{.ca_file = "ca.pem"}}};
 ///
 /// TLS 1.2 or later. The server's certificate is always verified, and has to name the host. Files are in PEM format and are read once,
-/// when this is assigned to the option; copies of the options share the result.
+/// when this is assigned to the option; copies of the options share the result. Only `ca_directory` is read during handshakes. If it is relative and
+/// its full path has a colon, the program must not change its directory.
 ///
 /// This keeps OpenSSL from cleaning up at exit(), unless the program has used OpenSSL before. If yours does, begin it with
 /// `OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr)`, or destroy all locks and watchdogs before it exits. Otherwise a watchdog that is connecting
