@@ -49,6 +49,9 @@ file(GLOB_RECURSE unit_sources CONFIGURE_DEPENDS *.test.cpp)
 set(server_sources ${unit_sources})
 list(FILTER server_sources INCLUDE REGEX "/tests/(server|documentation)/")
 list(FILTER unit_sources EXCLUDE REGEX "/tests/(server|documentation|simulation|chaos|asio)/")
+if(APPLE)
+    list(FILTER unit_sources EXCLUDE REGEX "/hiredis_version[.]")
+endif()
 
 # The tests of TLS make certificates of their own.
 set(without "")
@@ -103,6 +106,9 @@ set_tests_properties(documentation.check_refuses PROPERTIES PASS_REGULAR_EXPRESS
 set_tests_properties(documentation.check documentation.check_refuses PROPERTIES LABELS layering TIMEOUT 60)
 if(unit_sources)
     distlock_test_program(unit_tests unit 2 ${unit_sources})
+    if(NOT APPLE) # whose linker has no --wrap
+        target_link_options(unit_tests PRIVATE LINKER:--wrap=redisReaderCreate)
+    endif()
 endif()
 if(server_sources)
     distlock_test_program(server_tests server 8 ${server_sources})

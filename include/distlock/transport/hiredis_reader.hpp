@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/error.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/hiredis_api.hpp"
 
@@ -10,6 +11,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -26,7 +28,7 @@ public:
     /// A script may return what XREAD does, which has five. hiredis 0.14 refuses a depth above seven (processMultiBulkItem() in its read.c).
     static constexpr int most_levels = 7;
 
-    /// `largest`: the maximum size of a reply, in octets.
+    /// `largest`: the maximum size of a reply, in octets. Throws errc::invalid_argument if the program's hiredis does not fit our header.
     explicit hiredis_reader(std::size_t largest)
         : largest_{largest}
         , reader_{redisReaderCreate(), &redisReaderFree} {
@@ -34,9 +36,9 @@ public:
             throw std::bad_alloc{};
         }
         if (!fits_our_header(*reader_)) {
-            failure_ = "distlock was compiled for another version of hiredis than this program uses; build it again "
-                       "with that one";
-            return;
+            throw std::system_error{errc::invalid_argument,
+                                    "distlock was compiled for another version of hiredis than this program uses; "
+                                    "build it again with that one"};
         }
         functions_ = *reader_->fn;
         make_array_ = functions_.createArray;
