@@ -93,8 +93,10 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
 template <class Try>
 bool keep_trying(distlock::lease_clock::time_point lease_ends_at, Try is_over) {
     using clock = distlock::lease_clock;
-    const auto give_up_at = std::min(lease_ends_at, clock::now() + 5s);
+    auto give_up_at = lease_ends_at;
     while (!is_over()) {
+        give_up_at =
+            std::min(give_up_at, clock::now() + 5s); // from the first failure, which may take that long by itself
         if (clock::now() >= give_up_at) {
             return false;
         }
