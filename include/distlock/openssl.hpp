@@ -28,8 +28,8 @@ namespace distlock {
 ///     distlock::hiredis_connection redis{"rediss://cache.example.net:6380", {.tls = distlock::openssl{.ca_file = "ca.pem"}}};
 ///
 /// TLS 1.2 or later. The server's certificate is always verified, and has to name the host. Files are in PEM format and are read once,
-/// when this is assigned to the option; copies of the options share the result. Only `ca_directory` is read during handshakes. If it is relative and
-/// its full path has a colon, the program must not change its directory.
+/// when this is assigned to the option; copies of the options share the result. Only `ca_directory` is read during handshakes, so it must keep its
+/// full path. If that has a colon or is closed to the user, a relative one is used as it is, and the program must not change its directory.
 ///
 /// This keeps OpenSSL from cleaning up at exit(), unless the program has used OpenSSL before. If yours does, begin it with
 /// `OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr)`, or destroy all locks and watchdogs before it exits. Otherwise a watchdog that is connecting
@@ -82,13 +82,14 @@ private:
             require(SSL_CTX_load_verify_locations(context, ca_file.c_str(), nullptr) == 1, ca_file);
         }
         if (!ca_directory.empty()) {
-            if (::access((ca_directory + "/.").c_str(), X_OK) != 0) { // OpenSSL only looks there during a handshake
+            const auto is_open = [](const std::string& path) { return ::access((path + "/.").c_str(), X_OK) == 0; };
+            if (!is_open(ca_directory)) { // OpenSSL only looks there during a handshake
                 refuse(ca_directory + ": " + std::generic_category().message(errno));
             }
             // The program may change its directory before then. But OpenSSL splits the path at each colon (crypto/x509/by_dir.c).
             std::error_code ec;
             const auto whole = std::filesystem::absolute(ca_directory, ec).string();
-            const auto& path = ec || whole.find(':') != whole.npos ? ca_directory : whole;
+            const auto& path = ec || whole.find(':') != whole.npos || !is_open(whole) ? ca_directory : whole;
             require(SSL_CTX_load_verify_locations(context, nullptr, path.c_str()) == 1, ca_directory);
         }
         if (ca_file.empty() && ca_directory.empty()) {
