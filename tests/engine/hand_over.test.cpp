@@ -365,6 +365,37 @@ TEST_F(HandOver, nor_is_a_lost_one_whose_release_was_tried) {
     redis.expect_done();
 }
 
+// As for detach(): the extension could cut the new hold short, and the script could run during it.
+TEST_F(HandOver, nor_is_a_lost_one_with_an_unanswered_command) {
+    for (const bool is_script : {false, true}) {
+        acquire();
+        if (is_script) {
+            redis.expect_any("EVAL").fails(errc::unknown_outcome);
+            lock->eval_if_held("return 1", {}, {}, ec);
+        } else {
+            leave_an_extension_pending();
+        }
+        manual_clock::advance(10s);
+        redis.expect(del(token)).answers(yes());
+        EXPECT_FALSE(lock->adopt(token, ec));
+        EXPECT_FALSE(ec);
+        redis.expect_done();
+    }
+}
+
+TEST_F(HandOver, a_lost_token_that_is_adopted_too_late_is_still_released) {
+    acquire();
+    redis.expect(extend_to("60000", same_as(token))).answers(yes());
+    lock->extend(1min);
+    manual_clock::advance(1min);
+    redis.expect(adopt_script(token)).meanwhile([] { manual_clock::advance(10s); }).answers(adopted());
+    EXPECT_FALSE(lock->adopt(token, ec));
+    EXPECT_EQ(ec, errc::lease_too_short);
+    redis.expect(del(token)).answers(yes());
+    lock.reset();
+    redis.expect_done();
+}
+
 TEST_F(HandOver, a_lost_token_that_could_not_be_adopted_again_is_still_released) {
     acquire();
     manual_clock::advance(10s);

@@ -57,7 +57,9 @@ public:
     bool adopt(std::string given, std::error_code& ec) {
         ec.clear();
         lease_.owe_leftovers();
-        if (lease_.releases().has_sent(given)) { // the key may still be there, but the release may be on its way too
+        // The key may still be there. But its release may be on its way too, or a command that keeps detach() from passing a lease on.
+        const bool is_pending = hold_.extension_pending() || hold_.script_pending();
+        if (lease_.releases().has_sent(given) || (is_pending && lease_.releases().owes(given))) {
             lease_.pay_debts(lease_.io_deadline());
             return false;
         }
@@ -105,10 +107,6 @@ private:
         }
         switch (adopted.what) {
         case protocol::verdict::yes:
-            lease_.releases().forgive(token_);
-            if (lease_.is_shared()) { // our own last lease may be there too
-                lease_.pay_debts(lease_.io_deadline());
-            }
             break;
         case protocol::verdict::refused:
             lease_.fail_with(answer, again, ec);
@@ -125,12 +123,15 @@ private:
             lease_.pay_debts(lease_.io_deadline()); // also what our own last lease has left
             return false;
         }
-        const auto now = Clock::now();
-        if (now >= validity(sent, lease_.options().ttl)) {
+        if (Clock::now() >= validity(sent, lease_.options().ttl)) {
             lease_.fail(errc::lease_too_short, complaint_about_late_grant, ec);
             return false;
         }
-        lease_.begin_adopted({sent, adopted.fence}, now, adopted.remaining);
+        lease_.releases().forgive(token_);
+        if (lease_.is_shared()) { // our own last lease may be there too
+            lease_.pay_debts(lease_.io_deadline());
+        }
+        lease_.begin_adopted({sent, adopted.fence}, Clock::now(), adopted.remaining);
         return true;
     }
 
