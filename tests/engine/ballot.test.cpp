@@ -130,7 +130,7 @@ TEST_F(Ballot, is_not_more_patient_with_a_silent_master_once_most_have_answered)
     ballot.reset();
 }
 
-TEST_F(Ballot, waits_for_an_extension_as_long_as_the_master_answers_earlier_commands) {
+TEST_F(Ballot, waits_as_long_as_the_master_answers_earlier_commands) {
     struct busy_master : fake_master {
         static lease_clock::time_point heard_at() {
             return std::min(manual_clock::now(), manual_clock::start() + 700ms);
@@ -139,12 +139,12 @@ TEST_F(Ballot, waits_for_an_extension_as_long_as_the_master_answers_earlier_comm
             manual_clock::sleep_until(until, {});
         }
     };
-    for (auto* const command : {&extension, &acquire}) {
+    for (auto* const command : {&extension, &acquire, &release}) {
         manual_clock::reset();
         busy_master only;
         detail::ballot<busy_master, manual_clock> over{std::array{&only}, waiting(patience)};
         over.ask(*command, manual_clock::now() + 10s, ec);
-        EXPECT_EQ(manual_clock::elapsed(), command == &extension ? 700ms + patience : patience);
+        EXPECT_EQ(manual_clock::elapsed(), 700ms + patience);
     }
 }
 

@@ -88,9 +88,9 @@ public:
         while (vote_.is == vote::state::asked && receive(command)) {
         }
         if constexpr (requires { conn_.heard_at(); }) {
-            // A master that is working through the commands before ours is not silent. Renewals that were given up would only come again, and make
+            // A master that is working through the commands before ours is not silent. Commands that were given up would only come again, and make
             // its backlog longer.
-            if (is_asked() && protocol::redlock::extends(command) && Clock::now() >= answers_by()) {
+            if (is_asked() && Clock::now() >= answers_by()) {
                 asked_at_ = std::max(asked_at_, conn_.heard_at());
             }
         }
