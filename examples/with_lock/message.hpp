@@ -31,7 +31,7 @@ struct message {
 enum class last_word : char {
     none,
     gave_up, ///< it has ended the command because the lock was lost, or nearly so
-    not_run, ///< the command could not be started, or a signal came first
+    not_run, ///< the command could not be started, or a signal or the end of the lease came first
 };
 
 inline void say(last_word word, int socket) { send(socket, &word, sizeof word, MSG_NOSIGNAL); }

@@ -48,7 +48,7 @@ int supervision::run() {
         return exit_code::signalled + signal;
     }
     if (const auto* const reason = reason_to_end()) { // suspended at the wrong moment
-        return give_up(std::string{reason} + ", so the command is not run");
+        return give_up(std::string{reason} + ", so the command is not run", last_word::not_run);
     }
     started_at_ = lease_clock::now();
     terminal_.remember();
@@ -56,7 +56,7 @@ int supervision::run() {
     while (!has_ended()) {
         if (const auto* const reason = reason_to_end()) {
             end_all();
-            return give_up(std::string{reason} + ", so the command is ended");
+            return give_up(std::string{reason} + ", so the command is ended", last_word::gave_up);
         }
         wait_for_news(1s); // no longer: poll()'s clock stands still while the machine sleeps, and the lease does not
     }
@@ -73,8 +73,8 @@ int supervision::run() {
     return code;
 }
 
-int supervision::give_up(const std::string& why) const {
-    say(last_word::gave_up, socket_);
+int supervision::give_up(const std::string& why, last_word word) const {
+    say(word, socket_);
     complain(chosen_, why); // last, because writing to stderr blocks if nobody reads it
     return exit_code::lock_lost;
 }

@@ -32,7 +32,7 @@ private:
     using time_point = distlock::lease_clock::time_point;
     using duration = distlock::lease_clock::duration;
 
-    int give_up(const std::string& why) const;
+    int give_up(const std::string& why, last_word word) const;
     void receive();
     bool has_got(int signal) const;
     int signal_before_start() const;
