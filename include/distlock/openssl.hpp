@@ -86,7 +86,10 @@ private:
             if (!is_open(ca_directory)) { // OpenSSL only looks there during a handshake
                 refuse(ca_directory + ": " + std::generic_category().message(errno));
             }
-            // The program may change its directory before then. But OpenSSL splits the path at each colon (crypto/x509/by_dir.c).
+            if (ca_directory.find(':') != std::string::npos) { // crypto/x509/by_dir.c
+                refuse(ca_directory + ": OpenSSL splits the path of a ca_directory at each colon; rename it");
+            }
+            // The program may change its directory before then.
             std::error_code ec;
             const auto whole = std::filesystem::absolute(ca_directory, ec).string();
             const auto& path = ec || whole.find(':') != whole.npos || !is_open(whole) ? ca_directory : whole;

@@ -407,6 +407,7 @@ TEST_F(HiredisConnection, MovesOnFromAnAddressThatUsesUpTheTimeToConnect) {
               stream::progress::connected);
     detail::socket_stream to_host;
     EXPECT_TRUE(test::eventually([&] {
+        to_host.avoid_address();
         to_host.close();
         return to_host.connect(host, lease_clock::now() + 20ms, why) == stream::progress::connected;
     }));
@@ -441,6 +442,23 @@ TEST_F(HiredisConnection, MovesOnFromTheAddressThatWasSilentAndNotFromADeadOneBe
             EXPECT_EQ(ntohl(peer.sin_addr.s_addr) % 256, expected) << host;
             to_host.move_on();
         }
+    }
+}
+
+TEST_F(HiredisConnection, GivesAFarAddressMoreTimeBeforeItTriesOneThatWasSilent) {
+    const auto far = listen_at_second_address(server().port(), 0);
+    const endpoint host{.host = test::host_with_ordered_addresses, .port = static_cast<std::uint16_t>(server().port())};
+    std::string why;
+    detail::socket_stream filler; // later connections get no answer
+    ASSERT_EQ(filler.connect({.host = "127.0.0.2", .port = host.port}, lease_clock::now() + plenty, why),
+              stream::progress::connected);
+    detail::socket_stream to_host;
+    for (const auto head_start : {100ms, 500ms}) {
+        const auto begun = lease_clock::now();
+        ASSERT_EQ(to_host.connect(host, begun + plenty, why), stream::progress::connected);
+        EXPECT_GE(lease_clock::now() - begun, head_start);
+        to_host.avoid_address();
+        to_host.close();
     }
 }
 

@@ -5,11 +5,13 @@
 
 #include "support/certificates.hpp"
 #include "support/in_a_fork.hpp"
+#include "support/name_service.hpp"
 #include "support/net.hpp"
 #include "support/redis_server.hpp"
 #include "support/sentinel.hpp"
 #include "support/server_test.hpp"
 #include "support/signal_storm.hpp"
+#include "support/temp_dir.hpp"
 
 #include <distlock/cluster.hpp>
 #include <distlock/hiredis.hpp>
@@ -186,6 +188,10 @@ TEST_F(OpenSsl, FilesThatAreOfNoUseAreRefusedAtOnce) {
     EXPECT_EQ(refused({.ca_file = "/none.pem"}).find("TLS: /none.pem: No such file or directory"), 0U);
     EXPECT_EQ(refused({.certificate_file = "/none.pem"}).find("TLS: /none.pem: No such file or directory"), 0U);
     EXPECT_EQ(refused({.ca_directory = "/none"}).find("TLS: /none: No such file or directory"), 0U);
+    const temp_dir parent;
+    const auto with_colon = parent.path() / "20:00";
+    std::filesystem::create_directory(with_colon);
+    EXPECT_NE(refused({.ca_directory = with_colon.string()}).find("colon"), std::string::npos);
     EXPECT_EQ(refused({.key_file = "key.pem"}).find("TLS: a key_file needs a certificate_file"), 0U);
     authority other;
     const auto message =
@@ -199,6 +205,22 @@ TEST_F(OpenSsl, NobodyThere) {
     const auto port = reserve_port();
     hiredis_connection nobody{"rediss://127.0.0.1:" + std::to_string(port_of(port)), with_tls()};
     EXPECT_EQ(refusal(nobody), "Connection refused");
+}
+
+// As a proxy does that has lost its server.
+TEST_F(OpenSsl, AnAddressThatOnlyAnswersTheHandshakeIsLeft) {
+    const auto port = std::to_string(server().port());
+    auto beside = trusted().server();
+    beside.args.insert(beside.args.end(), {"--bind", "127.0.0.2", "--tls-port", port});
+    redis_server silent{beside};
+    silent.connect_admin().command({"CLIENT", "PAUSE", "600000"});
+    auto options = with_tls({.server_name = "localhost"});
+    options.connect_timeout = 300ms;
+    hiredis_connection conn{std::string{"rediss://"} + host_with_ordered_addresses + ':' + port, options};
+    redis_lock lock{conn, "k"};
+    EXPECT_NO_THROW(lock.lock());
+    EXPECT_EQ(lock.release(), release_outcome::released);
+    silent.kill9();
 }
 
 TEST_F(OpenSsl, DeadlinesHoldInTheHandshakeAndAfterIt) {

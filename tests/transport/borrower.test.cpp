@@ -231,6 +231,33 @@ TEST_F(BorrowerWithReleases, go_on_sharing_a_script_that_was_unknown_because_its
     }
 }
 
+TEST_F(BorrowerWithReleases, do_not_wait_for_ever_behind_a_text_that_is_refused_each_time) {
+    there.answer = [](const argv& words) {
+        return words.back() == "a" ? "-upstream failure\r\n" : words[0] == "EVALSHA" ? "-NOSCRIPT no\r\n" : "+OK\r\n";
+    };
+    there.delay = 150ms; // so the refused one is repeated at once
+    release("a");
+    release("b");
+    EXPECT_TRUE(lock.receive(in(1s), ec).is_error());
+    expect_answers(1);
+    EXPECT_TRUE(heard().starts_with("AbAbAB"));
+}
+
+TEST_F(Borrower, an_unsent_attempt_does_not_follow_its_release_to_the_next_connection) {
+    lock.execute(ping, in(1s), ec);
+    there.send_error = ETIMEDOUT;
+    lock.send(ping, {}, ec);
+    lock.send(take, {}, ec); // waits behind that one
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "k"}, {}, ec);
+    there.send_error = 0;
+    lock.drop();
+    there.heard.clear();
+    lock.settle_releases(in(1s));
+    EXPECT_TRUE(there.has_heard({"PING"}));
+    EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+    EXPECT_FALSE(there.has_heard({take.begin(), take.end()}));
+}
+
 TEST_F(Borrower, replies_come_in_the_order_of_the_commands) {
     there.answer = [n = 0](const argv&) mutable { return ":" + std::to_string(++n) + "\r\n"; };
     for (int i = 0; i < 3; ++i) {

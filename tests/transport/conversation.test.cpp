@@ -877,6 +877,17 @@ TEST_F(Conversation, a_slow_link_is_not_given_up_while_it_takes_data_and_brings_
     EXPECT_EQ(there.streams, 1);
 }
 
+TEST_F(Conversation, sends_the_rest_of_a_command_before_it_waits_for_the_reply) {
+    open();
+    there.most_per_send = 5;
+    const auto large = ask({"DEL", "a"}, true, 0s);
+    there.most_per_send = std::string_view::npos;
+    const auto begun = waiting_clock::now();
+    EXPECT_TRUE(with->wait(*large, bell, in(5s)));
+    EXPECT_EQ(large->answer, reply::status("OK"));
+    EXPECT_EQ(waiting_clock::now(), begun);
+}
+
 TEST_F(Conversation, gives_a_link_up_one_time_out_after_it_has_taken_its_last_octet) {
     open();
     there.most_per_send = 1;

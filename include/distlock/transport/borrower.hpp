@@ -184,6 +184,12 @@ public:
             common().ask(made, deadline);
             return made;
         };
+        here();
+        for (const auto& each : posted_) { // a quorum does not wait for all its masters
+            if (each->takes_a_lock && !each->is_settled()) {
+                common().note_undone(*each);
+            }
+        }
         // A server that hangs finds this copy behind our attempt, even if we get no other connection to it. The caller waits for the second one.
         if (std::exchange(has_open_attempt_, false) && common().is_overdue()) {
             ask_release();

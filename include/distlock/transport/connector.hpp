@@ -63,6 +63,7 @@ public:
     socket take() noexcept {
         auto taken = std::move(connected_);
         give_up();
+        was_last_silent_ = false;
         return taken;
     }
     void give_up() noexcept {
@@ -75,7 +76,10 @@ public:
     /// True while an address that was tried has not answered.
     bool is_waiting() const noexcept { return !attempts_.empty(); }
     /// From now on, attempts begin behind the address that has connected, or behind the first one if none has.
-    void move_on() noexcept { begins_behind_ = current_; }
+    void move_on() noexcept {
+        begins_behind_ = current_;
+        was_last_silent_ = !is_waiting();
+    }
 
     /// Appends what poll(2) has to watch for this object.
     void watch(std::vector<pollfd>& entries) const {
@@ -86,6 +90,8 @@ public:
 
 private:
     static constexpr std::chrono::milliseconds head_start{100};
+    // An address that accepts connections and then says nothing would win every race against a good one that is farther away.
+    static constexpr std::chrono::milliseconds head_start_on_silent{500};
 
     struct attempt {
         socket over;
@@ -161,7 +167,8 @@ private:
             return;
         }
         ++next_;
-        next_at_ = lease_clock::now() + head_start;
+        const bool is_silent_next = was_last_silent_ && next_ + 1 == addresses_.size();
+        next_at_ = lease_clock::now() + (is_silent_next ? head_start_on_silent : head_start);
         // A non-blocking connect continues after a signal (connect(2)).
         if (error != 0 && error != EINPROGRESS && error != EINTR) {
             why = std::generic_category().message(error);
@@ -204,8 +211,9 @@ private:
     lookup lookup_;
     std::vector<socket_address> addresses_;
     std::optional<socket_address> begins_behind_;
-    socket_address current_; // the one that has connected, or else the first that was tried
-    std::size_t next_ = 0;   // how many have been tried
+    socket_address current_;       // the one that has connected, or else the first that was tried
+    bool was_last_silent_ = false; // the address that comes last now has just connected in vain
+    std::size_t next_ = 0;         // how many have been tried
     time_point next_at_{};
     std::vector<attempt> attempts_;
     std::vector<pollfd> entries_;

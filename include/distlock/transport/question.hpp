@@ -41,7 +41,7 @@ struct question {
         append_command(octets, argv);
         replies = is_asking ? 2 : 1; // ASKING has its own
         patience = longest_silence;
-        is_release = takes_a_lock = was_refused = was_repeated = false;
+        is_release = takes_a_lock = was_refused = was_repeated = has_missed_text = false;
         is_wanted = true;
         script = nullptr;
         cuts = 0;
@@ -121,12 +121,13 @@ struct question {
     std::size_t script_at = 0;                ///< where in `octets` it belongs
     std::size_t sent_size = 0;
     bool was_sent_by_hash = false;
+    bool has_missed_text = false; ///< the server did not know that hash
     lease_clock::duration patience{};
     std::uint32_t replies = 0;
     std::uint32_t heard = 0;     ///< how many of them have arrived
     reply coming{};              ///< the last of them
     bool is_release = false;     ///< has to be carried out, even if late or twice
-    bool is_wanted = true;       ///< false if its caller has given up, and it is no release
+    bool is_wanted = true;       ///< false if its caller has given up or undone it, and it is no release
     bool takes_a_lock = false;   ///< not sent if we have no right to release it
     bool was_refused = false;    ///< connecting has failed since it was queued
     bool was_sent_early = false; ///< before the login was complete

@@ -134,8 +134,10 @@ public:
             was_text_refused_ = was_text_refused_ || (whose->script != nullptr && whose->coming.is_error());
         } else if (whose->coming.is_error() &&
                    protocol::remedy_for(whose->coming.text()) == protocol::remedy::whole_text) {
-            // A server that has refused the text cannot know its hash. Otherwise EVALSHA is forbidden, or a proxy leads to several servers.
-            shares_texts_ = shares_texts_ && was_text_refused_ && protocol::has_code(whose->coming.text(), "NOSCRIPT");
+            // A server that has refused the text cannot know its hash; but only once, or it may refuse that text for ever. Otherwise EVALSHA is
+            // forbidden, or a proxy leads to several servers.
+            shares_texts_ = shares_texts_ && was_text_refused_ && !std::exchange(whose->has_missed_text, true) &&
+                            protocol::has_code(whose->coming.text(), "NOSCRIPT");
             whose->sent_at = {};
             unsent_.push_back(std::move(whose));
             return true;
@@ -198,17 +200,19 @@ public:
     /// Called when the connection has broken; `by_server`: the other side has ended it. Returns true if the server may still carry out some of
     /// what was sent.
     bool lose_stream(std::error_code ec, const words& why, bool by_server) noexcept {
-        if (is_far_behind()) { // the next connection would hold them back too, for as long as writes are paused
-            withdraw_attempts(why);
-        }
+        // Attempts that are held back would be held back on the next connection too, for as long as writes are paused.
+        const bool ends_attempts = is_far_behind();
         for (auto rest = out_.size() - gone_; !asked_.empty() && rest >= asked_.last()->sent_size;) {
             rest -= asked_.last()->sent_size; // the server has not seen an octet of it
             asked_.last()->sent_at = {};
             asked_.last()->set_stream(0);
             unsent_.push_front(asked_.take(*asked_.last()));
-            // Releases go first after a reconnect, so an attempt would come after its undo.
-            if (!unsent_.first()->is_wanted) {
-                withdraw(*unsent_.first(), why);
+        }
+        // And releases go first after a reconnect, so an attempt that is not wanted any more would come after its undo.
+        for (auto* next = unsent_.first(); next != nullptr;) {
+            if (auto& each = *std::exchange(next, next->next.get());
+                !each.is_wanted || (ends_attempts && each.takes_a_lock)) {
+                withdraw(each, why);
             }
         }
         out_.clear();
@@ -293,13 +297,6 @@ private:
     bool is_far_behind() const noexcept {
         constexpr std::size_t many = 100;
         return abandoned_ >= many && !asked_.empty();
-    }
-    void withdraw_attempts(const words& why) noexcept {
-        for (auto* next = unsent_.first(); next != nullptr;) {
-            if (auto& each = *std::exchange(next, next->next.get()); each.takes_a_lock) {
-                withdraw(each, why);
-            }
-        }
     }
 
     void settle(handle which, std::error_code ec, const words& why) noexcept {

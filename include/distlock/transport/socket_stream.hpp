@@ -33,27 +33,25 @@ public:
         const auto made = connector_.go_on(to, until, why);
         if (made == progress::connected) {
             socket_ = connector_.take();
-            is_silent_ = true;
         }
         return made;
     }
     void close() noexcept override {
-        // A proxy that has lost its server still accepts connections. And silent addresses may use up all the time to connect.
-        if (std::exchange(is_silent_, false) || connector_.is_waiting()) {
-            connector_.move_on();
-        }
         socket_.close();
         connector_.give_up();
     }
     void interrupt() noexcept override { socket_.interrupt(); }
     void discard_undelivered(std::size_t count) noexcept override { socket_.discard_undelivered(count); }
+    void avoid_address() noexcept override {
+        if (socket_.is_open() || connector_.is_waiting()) { // otherwise all have refused
+            connector_.move_on();
+        }
+    }
     std::size_t send(std::string_view octets, time_point until, int& error) override {
         return socket_.send(octets, until, error);
     }
     std::size_t receive(std::span<char> into, time_point until, int& error) override {
-        const auto count = socket_.receive(into, until, error);
-        is_silent_ = is_silent_ && count == 0;
-        return count;
+        return socket_.receive(into, until, error);
     }
 
     /// Appends what poll(2) has to watch for this stream.
@@ -68,7 +66,6 @@ public:
 private:
     connector connector_;
     socket socket_;
-    bool is_silent_ = false; // nothing has arrived since we have connected
 };
 
 } // namespace detail
