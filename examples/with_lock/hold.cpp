@@ -95,8 +95,8 @@ bool keep_trying(distlock::lease_clock::time_point lease_ends_at, Try is_over) {
     using clock = distlock::lease_clock;
     auto give_up_at = lease_ends_at;
     while (!is_over()) {
-        give_up_at =
-            std::min(give_up_at, clock::now() + 5s); // from the first failure, which may take that long by itself
+        // From the first failure on, which may take that long by itself.
+        give_up_at = std::min(give_up_at, clock::now() + 5s);
         if (clock::now() >= give_up_at) {
             return false;
         }
@@ -136,7 +136,11 @@ void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_
     const int before = signals.count();
     using clock = distlock::lease_clock;
     distlock::pool<>::borrower connection{redis};
-    const auto give_up_at = clock::now() + std::min<clock::duration>(chosen.ttl, 6s); // longer than any time-out
+    // A connection that was begun during an outage has to time out before the next one can bring the undo.
+    const auto& limits = redis.how().options();
+    const auto time_outs = limits.command_timeout + (limits.tls ? 4 : 1) * limits.connect_timeout;
+    const auto give_up_at =
+        clock::now() + std::min(chosen.ttl, std::max<std::chrono::milliseconds>(time_outs + 1500ms, 6s));
     do {
         clock::sleep_until(clock::now() + 100ms); // first, because the newest commands do not count
         if (connection.settle_releases(clock::now() + 100ms)) {

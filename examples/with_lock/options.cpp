@@ -56,10 +56,10 @@ If the second gets KILL, the first kills all its children, also those that it ha
 "sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
 Send TERM to the first process: the second, which is the command's parent, ignores it.
 
-If the server stops answering while with_lock waits, it tries for up to 6 s to undo its last attempt
-before it exits. Another signal ends that. It repeats a release for 5 s, whatever signals it gets;
-if the server hangs, the last try takes up to 6 s more, or 10 s with TLS. Ctrl-C meanwhile does not
-change the exit status.
+If the server stops answering while with_lock waits, it tries to undo its last attempt before it
+exits: for up to 8 s, or 23 s with TLS. Another signal ends that. It repeats a release for 5 s,
+whatever signals it gets; if the server hangs, the first and the last try each take up to 10 s more.
+Ctrl-C meanwhile does not change the exit status.
 
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free
