@@ -205,8 +205,9 @@ private:
         if (before != readiness::now) {
             owes_since_ = now; // unanswered releases may only just have been sent again, over the new connection
         }
+        const bool confirms_nothing = command.is(protocol::redlock::confirm_script) && !vote_.may_hold;
         // Look again in this round, because another thread may be about to read the replies.
-        if (grants && !is_late() && is_behind()) {
+        if ((grants || confirms_nothing) && !is_late() && is_behind()) {
             vote_.become(vote::state::to_be_asked, "it still owes an answer");
             return;
         }
