@@ -386,16 +386,24 @@ TEST_F(HiredisConnection, UsesTheLastKnownAddressIfNoThreadCanBeStarted) {
     EXPECT_NE(why.find("pthread_create"), std::string::npos) << why;
 }
 
-/// Listens on 127.0.0.2, and never accepts a connection.
-detail::socket listen_at_second_address(int port, int backlog) {
+/// Listens on 127.0.0.2, or so many addresses `behind` it, and never accepts a connection.
+detail::socket listen_at_second_address(int port, int backlog, std::uint32_t behind = 0) {
     auto made = detail::socket::owned(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
     sockaddr_in address{};
     address.sin_family = AF_INET;
-    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1);
+    address.sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1 + behind);
     address.sin_port = htons(static_cast<std::uint16_t>(port));
     EXPECT_EQ(::bind(made.descriptor(), reinterpret_cast<sockaddr*>(&address), sizeof address), 0);
     EXPECT_EQ(::listen(made.descriptor(), backlog), 0);
     return made;
+}
+
+/// The n of 127.0.0.n.
+std::uint32_t number_of_peer(const detail::socket& connected) {
+    sockaddr_in peer{};
+    socklen_t size = sizeof peer;
+    EXPECT_EQ(::getpeername(connected.descriptor(), reinterpret_cast<sockaddr*>(&peer), &size), 0);
+    return ntohl(peer.sin_addr.s_addr) % 256;
 }
 
 TEST_F(HiredisConnection, MovesOnFromAnAddressThatUsesUpTheTimeToConnect) {
@@ -436,13 +444,39 @@ TEST_F(HiredisConnection, MovesOnFromTheAddressThatWasSilentAndNotFromADeadOneBe
         for (int i = 0; i < 5; ++i, expected = 3 - expected) {
             ASSERT_EQ(to_host.go_on({.host = host, .port = port}, lease_clock::now() + plenty, why),
                       stream::progress::connected);
-            sockaddr_in peer{};
-            socklen_t size = sizeof peer;
-            ASSERT_EQ(::getpeername(to_host.take().descriptor(), reinterpret_cast<sockaddr*>(&peer), &size), 0);
-            EXPECT_EQ(ntohl(peer.sin_addr.s_addr) % 256, expected) << host;
+            EXPECT_EQ(number_of_peer(to_host.take()), expected) << host;
             to_host.move_on();
         }
     }
+}
+
+TEST_F(HiredisConnection, GoesOnWithTheLastAddressThatItHasTriedInVain) {
+    const auto first = test::listen_tcp(0);
+    ASSERT_EQ(::listen(first.get(), 0), 0);
+    const auto port = static_cast<std::uint16_t>(test::port_of(first));
+    const std::array others{listen_at_second_address(port, 0), listen_at_second_address(port, 0, 1),
+                            listen_at_second_address(port, 0, 2)};
+    std::string why;
+    std::array<detail::socket_stream, 4> fillers; // later connections get no answer
+    for (std::size_t i = 0; i < fillers.size(); ++i) {
+        const endpoint one{.host = "127.0.0." + std::to_string(i + 1), .port = port};
+        ASSERT_EQ(fillers[i].connect(one, lease_clock::now() + plenty, why), stream::progress::connected);
+    }
+    const endpoint host{.host = test::host_with_four_addresses, .port = port};
+    detail::connector to_host;
+    ASSERT_TRUE(test::eventually([&] {
+        to_host.go_on(host, lease_clock::now() + 20ms, why);
+        std::vector<pollfd> tried;
+        to_host.watch(tried);
+        return tried.size() == fillers.size();
+    }));
+    to_host.move_on();
+    to_host.give_up();
+    for (const auto& each : others) {
+        ASSERT_EQ(::listen(each.descriptor(), 100), 0);
+    }
+    ASSERT_EQ(to_host.go_on(host, lease_clock::now() + plenty, why), stream::progress::connected);
+    EXPECT_EQ(number_of_peer(to_host.take()), 4U);
 }
 
 TEST_F(HiredisConnection, GivesAFarAddressMoreTimeBeforeItTriesOneThatWasSilent) {

@@ -75,7 +75,7 @@ public:
 
     /// True while an address that was tried has not answered.
     bool is_waiting() const noexcept { return !attempts_.empty(); }
-    /// From now on, attempts begin behind the address that has connected, or behind the first one if none has.
+    /// From now on, attempts begin behind the address that has connected, or, if none has, with the last of several that were tried.
     void move_on() noexcept {
         begins_behind_ = current_;
         was_last_silent_ = !is_waiting();
@@ -156,7 +156,7 @@ private:
 
     void begin_next(std::string& why) {
         const auto& address = addresses_[next_];
-        current_ = addresses_.front();
+        current_ = addresses_[next_ > 0 ? next_ - 1 : 0];
         const int family = address.get()->sa_family;
         const int fd = above_standard_streams(on_this_system::stream_socket(family));
         const int error = fd < 0 || ::connect(fd, address.get(), address.size) != 0 ? errno : 0;
@@ -211,7 +211,7 @@ private:
     lookup lookup_;
     std::vector<socket_address> addresses_;
     std::optional<socket_address> begins_behind_;
-    socket_address current_;       // the one that has connected, or else the first that was tried
+    socket_address current_;       // the one that move_on() leaves behind
     bool was_last_silent_ = false; // the address that comes last now has just connected in vain
     std::size_t next_ = 0;         // how many have been tried
     time_point next_at_{};
