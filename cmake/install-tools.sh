@@ -11,7 +11,7 @@ die() { printf '%s\n' "$*" >&2; exit 1; }
 # Succeeds if the contents of this Debian package are already available, however they were installed.
 have() {
     case $1 in
-    g++ | cmake | ninja-build | pkg-config | redis-server | clang | clang-format | clang-tidy | git | strace | doxygen | python3)
+    g++ | cmake | ninja-build | pkg-config | redis-server | clang | clang-format | clang-tidy | git | strace | doxygen | python3 | openssl)
         command -v "${1%-build}" >/dev/null ;;
     libhiredis-dev) pkg-config --exists hiredis 2>/dev/null ;;
     libgtest-dev) pkg-config --exists gtest 2>/dev/null ;;

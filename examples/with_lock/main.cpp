@@ -10,8 +10,19 @@
 #include <csignal>
 #include <exception>
 #include <iostream>
+#include <string>
+#include <string_view>
 
 namespace {
+
+/// The library's advice about clusters is for programmers.
+std::string with_own_advice(std::string message) {
+    constexpr std::string_view advice =
+        "a cluster needs a cluster_connection, or redis+cluster:// for a distlock::mutex";
+    const auto at = message.rfind(advice);
+    return at == std::string::npos ? message
+                                   : message.replace(at, advice.size(), "with_lock does not support a cluster");
+}
 
 int run(int argc, char** argv) {
     const auto line = with_lock::parse(argc, argv);
@@ -21,7 +32,7 @@ int run(int argc, char** argv) {
     try {
         return line.chosen->inspect ? with_lock::inspect(*line.chosen) : with_lock::hold(*line.chosen);
     } catch (const std::exception& trouble) {
-        std::cerr << "with_lock: " << trouble.what() << '\n';
+        std::cerr << "with_lock: " << with_own_advice(trouble.what()) << '\n';
         return with_lock::exit_code::trouble;
     }
 }

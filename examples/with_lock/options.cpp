@@ -110,6 +110,13 @@ command_line parse(int argc, char** argv) {
                "Sentinel and Redis Cluster are not supported")
             ->envname("DISTLOCK_URL")
             ->type_name("URL");
+    app.add_option("--tls-cert", chosen.tls_certificate,
+                   "For rediss://: a certificate to show to the server, in PEM format")
+        ->envname("DISTLOCK_TLS_CERT")
+        ->type_name("FILE");
+    app.add_option("--tls-key", chosen.tls_key, "Its private key, not encrypted, unless that is in the same file")
+        ->envname("DISTLOCK_TLS_KEY")
+        ->type_name("FILE");
     auto* const wait = duration_option::add(
         app, "-w,--wait", chosen.wait, 0ms, 24h * 365,
         "How long to wait for the lock, or for a server that is down;\n0: do not wait. The default is to wait for "

@@ -15,6 +15,9 @@ struct options {
     /// The program and its arguments.
     std::vector<std::string> command;
     std::string url = "redis://127.0.0.1:6379";
+    /// For rediss://: our own certificate, and its private key if that is in another file.
+    std::string tls_certificate;
+    std::string tls_key;
     std::chrono::milliseconds ttl = std::chrono::seconds{30};
     /// The lock stays taken for this long, however soon the command ends.
     std::chrono::milliseconds min_hold{0};

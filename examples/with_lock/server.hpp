@@ -24,10 +24,12 @@ inline distlock::pool<> connections_for(const options& chosen) {
                                       .command_timeout = std::min<std::chrono::milliseconds>(patience, 1500ms)};
     if (distlock::parse_url(chosen.url).tls) {
 #ifdef WITH_LOCK_HAS_TLS
-        options.tls = distlock::openssl{};
+        options.tls = distlock::openssl{.certificate_file = chosen.tls_certificate, .key_file = chosen.tls_key};
 #else
         throw std::runtime_error{"rediss:// needs OpenSSL, and this with_lock was built without it"};
 #endif
+    } else if (!chosen.tls_certificate.empty() || !chosen.tls_key.empty()) {
+        throw std::runtime_error{"--tls-cert and --tls-key (DISTLOCK_TLS_CERT, DISTLOCK_TLS_KEY) need a rediss:// URL"};
     }
     return distlock::pool{chosen.url, options};
 }

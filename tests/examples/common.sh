@@ -51,12 +51,13 @@ gone() { ! kill -0 "$1" 2>/dev/null; }
 
 cli() { redis-cli -s "$folder/socket" "$@"; }
 
-# A redis-server at $folder/socket and at $port.
+# start_server [<TLS option of redis-server>...]: a redis-server at $folder/socket and at $port. With options, it speaks TLS at $port.
 start_server() {
-    local tries
+    local tries listens=(--port)
+    (($# == 0)) || listens=("$@" --port 0 --tls-port)
     for tries in {1..50}; do
         port=$((20000 + RANDOM % 12000))
-        redis-server --bind 127.0.0.1 --port "$port" --unixsocket "$folder/socket" --dir "$folder" --save '' \
+        redis-server --bind 127.0.0.1 "${listens[@]}" "$port" --unixsocket "$folder/socket" --dir "$folder" --save '' \
             --logfile "$folder/log" >/dev/null &
         server=$!
         eventually answers_or_is_gone

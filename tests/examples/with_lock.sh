@@ -681,6 +681,39 @@ installed)
     run "$folder/tool/bin/with_lock" --help
     expect 'exit code of --help' "$code" 0
     ;;
+tls)
+    run "$with_lock" --tls-cert "$folder/own.pem" job -- true
+    expect 'exit code without TLS' "$code" 125
+    expect_part 'message without TLS' "$err" 'need a rediss:// URL'
+    run "$with_lock" --url rediss://127.0.0.1:1 --tls-cert "$folder/own.pem" job -- true
+    [[ $err != *'needs OpenSSL'* ]] && command -v openssl >/dev/null || exit 77
+    expect 'exit code without the file' "$code" 125
+    expect_part 'message without the file' "$err" "$folder/own.pem"
+
+    # One certificate serves as the authority, the server's and the client's.
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=test -addext subjectAltName=IP:127.0.0.1 \
+        -out "$folder/own.pem" -keyout "$folder/own.key" 2>"$folder/err"
+    start_server --tls-cert-file "$folder/own.pem" --tls-key-file "$folder/own.key" --tls-ca-cert-file "$folder/own.pem"
+    export DISTLOCK_URL=rediss://127.0.0.1:$port SSL_CERT_FILE=$folder/own.pem
+    run "$with_lock" -n job -- echo ran
+    expect 'without a certificate' "$code $out" '125 '
+    run "$with_lock" --tls-cert "$folder/own.pem" --tls-key "$folder/own.key" job -- echo ran
+    expect "with a certificate ($err)" "$code $out" '0 ran'
+    cat "$folder/own.pem" "$folder/own.key" >"$folder/both.pem"
+    DISTLOCK_TLS_CERT=$folder/both.pem run "$with_lock" job -- "$with_lock" --inspect job
+    expect "with one file, from the environment ($err)" "$code" 0
+    lock_is_free || fail 'the lock was not released'
+    ;;
+cluster)
+    # Answers each command as a node does that has none of our slots.
+    perl -MIO::Socket::UNIX -e '$SIG{PIPE} = "IGNORE";
+        my $listener = IO::Socket::UNIX->new(Local => shift, Listen => 9) or die;
+        while (my $client = $listener->accept) { /^\*\d+\r$/ and print $client "-MOVED 1 node:1\r\n" while <$client> }' "$folder/socket" &
+    eventually test -S "$folder/socket"
+    run "$with_lock" --wait 1s job -- true
+    expect 'exit code' "$code" 125
+    expect_part 'message' "$err" 'MOVED 1 node:1 (with_lock does not support a cluster)'
+    ;;
 no_server)
     run "$with_lock" -n job -- touch "$folder/ran"
     expect 'exit code' "$code" 125
