@@ -26,7 +26,8 @@ enum class errc {
     invalid_argument,
     /// A stop was requested while waiting. Nothing is left on the server.
     cancelled,
-    /// The server's answer came when the lease was already over: the ttl is too short for this connection. The lock was released.
+    /// The server's answer came when the lease was already over: the ttl is too short for this connection. The lock was released,
+    /// except by adopt(): that leaves the token valid for another try.
     lease_too_short,
     /// The lock is not held, or its lease was lost: nothing was done.
     not_held,

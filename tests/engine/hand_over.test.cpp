@@ -94,6 +94,16 @@ TEST_F(HandOver, after_an_answered_extension_detach_asks_nothing) {
     EXPECT_EQ(lock->detach(), token);
 }
 
+// The script may have written something before it was stopped, but it writes nothing later.
+TEST_F(HandOver, an_extension_that_lacked_a_right_is_not_unanswered) {
+    acquire();
+    redis.expect(extend_to("1000", same_as(token))).answers(reply::error("ERR ACL failure in script: no"));
+    EXPECT_FALSE(lock->extend(1s, ec));
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_LT(lock->remaining(), 1s);
+    EXPECT_EQ(lock->detach(ec), token);
+}
+
 // An extension that is still under way could shorten the next owner's lease.
 TEST_F(HandOver, with_an_extension_unanswered_detach_fails_and_the_lease_stays) {
     acquire();

@@ -343,6 +343,12 @@ TEST_F(Watched, stays_registered_when_detach_fails_because_a_renewal_is_unanswer
     expect_release();
 }
 
+TEST_F(Watched, can_be_detached_after_a_renewal_that_lacked_a_right) {
+    acquire_and_wait();
+    watchdog.renew(reply::error("ERR The user executing the script can't run this command or subcommand"));
+    EXPECT_EQ(lock.detach(ec), token);
+}
+
 TEST_F(Watched, is_registered_by_adopt_when_the_answer_is_there) {
     redis.expect({"EVALSHA", sha1_of(protocol::exclusive::adopt_script), "2", "k", "k", "t", "10000", "0"})
         .answers(reply::array({reply::integer(10'000), reply::integer(0)}))

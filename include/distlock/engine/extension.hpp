@@ -91,9 +91,10 @@ private:
             lease_.lose(loss_reason::taken);
             return false;
         case protocol::verdict::refused:
+            // A script that was stopped may have shortened the lease, as begin_extension() has assumed. But it cannot do so later.
             if (protocol::has_changed_nothing(answer.text())) {
                 hold_.extension_failed(before, false);
-            } else {
+            } else if (!protocol::forbids_a_step(answer.text())) {
                 hold_.extension_unknown(sent, ttl);
             }
             lease_.fail_with(answer, again, ec);
