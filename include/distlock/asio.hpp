@@ -263,7 +263,7 @@ public:
 
     /// Returns true if a handler has reported the lock, and its lease is valid by the local clock and not released.
     /// @{
-    bool owns_lock() const noexcept { return its_->lock.owns_lock() && its_->known == its_->attempts; }
+    bool owns_lock() const noexcept { return its_->lock.owns_lock() && its_->seen->known == its_->attempts; }
     explicit operator bool() const noexcept { return owns_lock(); }
     /// @}
     /// Returns when the lease ends by the local clock.
@@ -276,7 +276,7 @@ public:
     /// The key on the server.
     std::string_view key() const noexcept { return its_->lock.key(); }
     /// Returns the text for the last operation's error_code: key, server and reason. Empty if there was no error.
-    const std::string& last_error() const noexcept { return its_->why; }
+    const std::string& last_error() const noexcept { return its_->seen->why; }
     /// Returns the pool's executor.
     executor_type get_executor() const noexcept { return its_->server->on->executor(); }
 

@@ -1026,6 +1026,44 @@ TEST_F(asio_test, LeavesNothingToWaitForInAForkedChild) {
     expect_no_keys();
 }
 
+TEST_F(asio_test, TellsAForkedChildOfNoGrantOfItsParent) {
+    asio_lock lock{redis, "k"};
+    std::optional<std::error_code> met;
+    lock.async_lock(late(callback{[&](std::error_code ec) { met = ec; }}));
+    run();
+    EXPECT_EQ(0, test::in_a_fork([&] {
+                  run_late();
+                  return met == aborted ? 0 : 1;
+              }));
+    run_late();
+    EXPECT_EQ(met, std::error_code{});
+    lock.unlock();
+    run();
+    expect_no_keys();
+}
+
+// Otherwise the handler's thread would close the connection, in a context that no longer exists.
+TEST_F(asio_test, HandlerThatOutlivesTheContextKeepsNothingOfIt) {
+    auto part_of_the_pool = std::make_shared<int>();
+    const std::weak_ptr<int> watched = part_of_the_pool;
+    std::optional<std::error_code> met;
+    {
+        asio::io_context loop;
+        asio_pool here{asio::make_strand(loop),
+                       server().url_unix(),
+                       {.credentials = [kept = std::move(part_of_the_pool)] { return credentials{}; }}};
+        asio_lock lock{here, "k"};
+        lock.async_lock(cancellable([&](std::error_code ec) { met = ec; }));
+        loop.run();
+        EXPECT_TRUE(has("k"));
+    }
+    EXPECT_TRUE(watched.expired());
+    cancel();
+    run_late();
+    EXPECT_EQ(met, aborted);
+    expect_no_keys();
+}
+
 TEST_F(asio_test, EndsGuardedWorkInAForkedChild) {
     asio_lock lock{redis, "k"};
     for (const bool lets_the_wait_begin : {false, true}) {

@@ -16,6 +16,14 @@
 
 namespace distlock::detail {
 
+/// What is left of an operation while its handler waits to run. That may be in another thread, and after the end of the operation's context. So nothing
+/// here may keep an object of that context alive.
+struct delivery {
+    std::atomic<bool> is_unwanted{false}; ///< the program has cancelled the operation
+    std::atomic<bool> is_made{false};     ///< the handler runs or has run, so it is too late to cancel
+    std::function<void()> undo{};         ///< takes the result back if it is unwanted; for use on fibers
+};
+
 /// An asynchronous operation that the program has started. It finishes exactly once. For use on fibers.
 template <class... Results>
 class operation : public std::enable_shared_from_this<operation<Results...>> {
@@ -28,8 +36,8 @@ public:
 
     /// How often the lock object had been unlocked when the operation was started.
     std::uint64_t unlocks_before = 0;
-    /// Takes the result back, if the program cancels the operation before it has heard of the result.
-    std::function<void()> undo{};
+    /// `what` takes the result back, if the program cancels the operation before it has heard of the result. See delivery.
+    void undo_with(std::function<void()> what) noexcept { delivery_->undo = std::move(what); }
 
     /// Cancels the operation when a stop is requested of `end`.
     void end_with(const std::stop_token& end) { on_end_.emplace(end, canceller{*this}); }
@@ -53,7 +61,7 @@ public:
         }
     }
     /// Called just before the completion handler, with true if the program has cancelled the operation meanwhile, as `a || b` does when both finish at
-    /// the same time. If it returns false, the program hears of the cancellation instead. May be null.
+    /// the same time. If it returns false, the program hears of the cancellation instead. May be null. As with a delivery, it may outlive the context.
     using before_handler = std::function<bool(bool)>;
     /// Gives the program the result.
     void finish(std::error_code ec, before_handler before, Results... results) {
@@ -66,7 +74,7 @@ protected:
     virtual void tell(std::error_code ec, before_handler before, Results... results) = 0;
 
     const std::shared_ptr<fibers> on_;
-    std::atomic<bool> is_unwanted_{false}; // the program has cancelled it
+    const std::shared_ptr<delivery> delivery_ = std::make_shared<delivery>();
 
 private:
     struct canceller {
@@ -96,14 +104,19 @@ public:
     /// Like Asio's own operations, this one never clears the slot: by its end the signal may be gone, or may belong to a newer operation.
     void hear_cancellations() {
         if (auto slot = net::get_associated_cancellation_slot(*handler_); slot.is_connected()) {
-            slot.assign([which = this->weak_from_this()](net::cancellation_type type) {
-                const auto found = std::static_pointer_cast<handled_operation>(which.lock());
-                if (type != net::cancellation_type::none && found && !found->has_told_) {
-                    found->is_unwanted_ = true;
-                    found->on_->start([found] { // before all that the program starts from now on
-                        found->cancel();
-                        if (found->undo) {
-                            std::exchange(found->undo, nullptr)();
+            slot.assign([which = this->weak_from_this(), where = std::weak_ptr<fibers>{this->on_},
+                         result = this->delivery_](net::cancellation_type type) {
+                if (type == net::cancellation_type::none || result->is_made) {
+                    return;
+                }
+                result->is_unwanted = true;
+                if (const auto on = where.lock()) {
+                    on->start([which, result] { // before all that the program starts from now on
+                        if (const auto found = which.lock()) {
+                            found->cancel();
+                        }
+                        if (result->undo) {
+                            std::exchange(result->undo, nullptr)();
                         }
                     });
                 }
@@ -119,10 +132,10 @@ private:
             return; // like Asio, only destroy the handler
         }
         const auto where = work_.get_executor();
-        net::post(where, [=, self = std::static_pointer_cast<handled_operation>(this->shared_from_this()),
-                          before = std::move(before), handler = std::move(handler), work = std::move(work_)]() mutable {
-            self->has_told_ = true;
-            const bool is_kept = !before || std::exchange(before, nullptr)(self->is_unwanted_);
+        net::post(where, [ec, results..., result = this->delivery_, before = std::move(before),
+                          handler = std::move(handler), work = std::move(work_)]() mutable {
+            result->is_made = true;
+            const bool is_kept = !before || std::exchange(before, nullptr)(result->is_unwanted);
             work.reset();
             if (!is_kept || ec == errc::cancelled) {
                 std::move(handler)(net_error{net::error::operation_aborted}, Results{}...);
@@ -134,7 +147,6 @@ private:
 
     net::executor_work_guard<executor> work_;
     std::optional<Handler> handler_;
-    std::atomic<bool> has_told_{false}; // the handler runs or has run, so it is too late to cancel
 };
 
 } // namespace distlock::detail

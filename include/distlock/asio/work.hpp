@@ -7,6 +7,7 @@
 #include "distlock/asio/server.hpp"
 #include "distlock/asio/waiting_room.hpp"
 #include "distlock/clock.hpp"
+#include "distlock/detail/fork.hpp"
 #include "distlock/detail/limits.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/engine/hold.hpp"
@@ -34,14 +35,29 @@ namespace distlock::detail {
 /// Makes an object that is used on fibers. It is also destroyed on a fiber, because its destructor may wait.
 template <class T, class... Arguments>
 std::shared_ptr<T> make_on(const std::shared_ptr<fibers>& where, Arguments&&... arguments) {
-    return {new T{std::forward<Arguments>(arguments)...}, [where](T* old) {
-                if (const auto* const me = fiber::current(); me != nullptr && &me->among() == where.get()) {
+    return {new T{std::forward<Arguments>(arguments)...}, [kept = where](T* old) mutable {
+                const auto on = std::move(kept); // a weak_ptr keeps this function alive, maybe beyond the context
+                if (const auto* const me = fiber::current(); me != nullptr && &me->among() == on.get()) {
                     delete old;
                 } else {
-                    where->start([old] { delete old; });
+                    on->start([old] { delete old; });
                 }
             }};
 }
+
+/// What the program knows of its lock. It changes only in the program's own calls and handlers, which may outlive the lock's context.
+struct asio_view {
+    std::uint64_t known = 0; // the attempt whose lease the program has heard of, and has not released
+    std::string why{};
+    std::atomic<std::uint64_t> unlocks{0}; // how often the program has begun to release it
+    process_mark process{};
+
+    /// The program does not want the lock any more. Returns the attempt whose lease it has heard of.
+    std::uint64_t forget() noexcept {
+        ++unlocks;
+        return std::exchange(known, 0);
+    }
+};
 
 /// A lock and the data that its operations share.
 template <class Lock>
@@ -89,17 +105,7 @@ struct asio_state {
     std::stop_source gone{};                // stopped when the program destroys its lock object
     // An extension shortens the lease before it is answered, but not to less than this.
     lease_clock::time_point may_end_at = lease_clock::time_point::max();
-
-    // What the program sees. It changes only when the program's handlers are called:
-    std::uint64_t known = 0; // the attempt whose lease the program has heard of, and has not released
-    std::string why{};
-    std::atomic<std::uint64_t> unlocks{0}; // how often the program has begun to release it
-
-    /// The program does not want the lock any more. Returns the attempt whose lease it has heard of.
-    std::uint64_t forget() noexcept {
-        ++unlocks;
-        return std::exchange(known, 0);
-    }
+    const std::shared_ptr<asio_view> seen = std::make_shared<asio_view>();
 };
 
 /// What the operations of an Asio lock do on fibers.
@@ -117,14 +123,14 @@ struct asio_work {
     template <class... Results>
     static void begin(const handle& its, const started<Results...>& op, const body<Results...>& what) {
         if (its->server->on->is_parents()) {
-            const auto show = [its](bool /*is_unwanted*/) {
-                its->why = in_quotes(its->lock.key()) + ": a forked child has to make its own asio_pool";
+            const auto show = [seen = its->seen, key = its->lock.key()](bool /*is_unwanted*/) {
+                seen->why = in_quotes(key) + ": a forked child has to make its own asio_pool";
                 return true;
             };
             op->finish(errc::invalid_argument, show, Results{}...);
             return;
         }
-        op->unlocks_before = its->unlocks;
+        op->unlocks_before = its->seen->unlocks;
         // A forked child has to cancel it even if no fiber has begun it. But the handler must not be destroyed inside the program's call.
         if (!its->server->on->is_over()) {
             op->end_with_context();
@@ -172,7 +178,7 @@ struct asio_work {
     }
 
     static body<release_outcome> releasing(state& the_lock) {
-        return [known = the_lock.forget()](const handle& its, const started<release_outcome>& op) {
+        return [known = the_lock.seen->forget()](const handle& its, const started<release_outcome>& op) {
             its->turn.lock();
             conclude<release_outcome>(its, *op, [&its, known](std::error_code& ec) {
                 if (its->attempts != known) {
@@ -224,7 +230,7 @@ struct asio_work {
     /// Releases the lock without waiting. `for_good`: the program has destroyed it.
     static void release_soon(const handle& its, bool for_good) noexcept {
         try {
-            its->server->on->start([its, for_good, known = its->forget()] {
+            its->server->on->start([its, for_good, known = its->seen->forget()] {
                 if (for_good) {
                     its->gone.request_stop(); // ends the operations that are running
                 }
@@ -260,24 +266,27 @@ private:
         const bool is_new = has_it && !had_it;
         const auto attempt = its->attempts.load();
         if (is_new) {
-            op.undo = [its, attempt] {
-                const std::lock_guard again{its->turn};
-                if (its->attempts == attempt) { // else the program has locked again
-                    ++its->attempts;
-                    release(*its, 0);
+            op.undo_with([which = std::weak_ptr<state>{its}, attempt] {
+                if (const auto found = which.lock()) {
+                    const std::lock_guard again{found->turn};
+                    if (found->attempts == attempt) { // else the program has locked again
+                        ++found->attempts;
+                        release(*found, 0);
+                    }
                 }
-            };
+            });
         }
-        const auto show = [its, has_it, is_new, attempt, why = met.why, unlocks = op.unlocks_before](bool is_unwanted) {
+        const auto show = [seen = its->seen, has_it, is_new, attempt, why = met.why,
+                           unlocks = op.unlocks_before](bool is_unwanted) {
             // The lock may have been released before the program could hear of it.
-            const bool is_over = is_new ? is_unwanted || its->unlocks != unlocks : its->known != attempt;
-            if (has_it && is_over) {
+            const bool is_over = is_new ? is_unwanted || seen->unlocks != unlocks : seen->known != attempt;
+            if (has_it && (is_over || !seen->process.is_current())) {
                 return false;
             }
             if (is_new) {
-                its->known = attempt;
+                seen->known = attempt;
             }
-            its->why = why;
+            seen->why = why;
             return true;
         };
         if constexpr (sizeof...(Results) == 0) {
