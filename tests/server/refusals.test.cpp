@@ -307,6 +307,20 @@ TEST_F(Refusals, NoRightToDelete) {
     ask({"ACL", "DELUSER", "plain"});
 }
 
+TEST_F(Refusals, NoneIfOnlyOtherKeysCannotBeDeleted) {
+    if (!has_script_flags()) {
+        GTEST_SKIP() << "Redis 6.2 has no rights to write only";
+    }
+    ask({"ACL", "SETUSER", "plain", "on", ">pw", "~orders:*", "~{orders:*", "%W~*", "+@all"});
+    {
+        hiredis_connection plain{server().url_unix(), {.user = "plain", .password = "pw"}};
+        lock_type lock{plain, "orders:42"};
+        EXPECT_TRUE(lock.try_lock());
+        EXPECT_EQ(lock.release(), release_outcome::released);
+    }
+    ask({"ACL", "DELUSER", "plain"});
+}
+
 TEST_F(Refusals, NoScriptsForAnybody) {
     redis_server without_eval{{.args = {"--rename-command", "EVAL", ""}}};
     redis_server forbids_eval;
