@@ -406,18 +406,32 @@ std::uint32_t number_of_peer(const detail::socket& connected) {
     return ntohl(peer.sin_addr.s_addr) % 256;
 }
 
+/// A host whose first address does not answer, because its queue of connections is full. The second one leads to the server at `port`.
+class host_with_a_dead_address {
+public:
+    explicit host_with_a_dead_address(int port)
+        : name{.host = test::host_with_ordered_addresses, .port = static_cast<std::uint16_t>(port)}
+        , full_{listen_at_second_address(port, 0)} {
+        std::string why;
+        EXPECT_EQ(filler_.connect({.host = "127.0.0.2", .port = name.port}, lease_clock::now() + plenty, why),
+                  stream::progress::connected);
+    }
+
+    const endpoint name;
+
+private:
+    detail::socket full_;
+    detail::socket_stream filler_;
+};
+
 TEST_F(HiredisConnection, MovesOnFromAnAddressThatUsesUpTheTimeToConnect) {
-    const auto full = listen_at_second_address(server().port(), 0);
-    const endpoint host{.host = test::host_with_ordered_addresses, .port = static_cast<std::uint16_t>(server().port())};
+    const host_with_a_dead_address host{server().port()};
     std::string why;
-    detail::socket_stream filler; // later connections get no answer
-    ASSERT_EQ(filler.connect({.host = "127.0.0.2", .port = host.port}, lease_clock::now() + plenty, why),
-              stream::progress::connected);
     detail::socket_stream to_host;
     EXPECT_TRUE(test::eventually([&] {
         to_host.avoid_address();
         to_host.close();
-        return to_host.connect(host, lease_clock::now() + 20ms, why) == stream::progress::connected;
+        return to_host.connect(host.name, lease_clock::now() + 20ms, why) == stream::progress::connected;
     }));
 }
 
@@ -480,16 +494,12 @@ TEST_F(HiredisConnection, GoesOnWithTheLastAddressThatItHasTriedInVain) {
 }
 
 TEST_F(HiredisConnection, GivesAFarAddressMoreTimeBeforeItTriesOneThatWasSilent) {
-    const auto far = listen_at_second_address(server().port(), 0);
-    const endpoint host{.host = test::host_with_ordered_addresses, .port = static_cast<std::uint16_t>(server().port())};
+    const host_with_a_dead_address host{server().port()};
     std::string why;
-    detail::socket_stream filler; // later connections get no answer
-    ASSERT_EQ(filler.connect({.host = "127.0.0.2", .port = host.port}, lease_clock::now() + plenty, why),
-              stream::progress::connected);
     detail::socket_stream to_host;
     for (const auto head_start : {100ms, 500ms}) {
         const auto begun = lease_clock::now();
-        ASSERT_EQ(to_host.connect(host, begun + plenty, why), stream::progress::connected);
+        ASSERT_EQ(to_host.connect(host.name, begun + plenty, why), stream::progress::connected);
         EXPECT_GE(lease_clock::now() - begun, head_start);
         to_host.avoid_address();
         to_host.close();

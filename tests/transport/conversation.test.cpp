@@ -97,6 +97,18 @@ TEST_F(Conversation, its_backlog_is_the_age_of_the_oldest_command_without_a_repl
     }
 }
 
+TEST_F(Conversation, avoids_an_address_that_answers_nothing_but_the_login) {
+    open();
+    there.answer = [](const argv&) { return ""; };
+    for (const int avoided : {0, 1}) { // the first connection has worked for a while
+        expect_failure(ask({"PING"}), errc::unknown_outcome, "no reply in time");
+        EXPECT_EQ(there.avoided_addresses, avoided);
+    }
+    ASSERT_TRUE(with->opens_by(in(1s)));
+    with->drop(talk::any_stream);
+    EXPECT_EQ(there.avoided_addresses, 1) << "it was not asked";
+}
+
 // Its address may lead to the next master by now.
 TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_in_a_loop) {
     open();

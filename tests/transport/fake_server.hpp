@@ -106,6 +106,7 @@ struct fake_server {
     int receives = 0;
     int interrupts = 0;
     std::size_t discarded = 0; // octets
+    int avoided_addresses = 0;
     int closes = 0;
     std::size_t watched = 0; // number of streams in the last wait_any()
 
@@ -163,6 +164,7 @@ public:
     }
     void interrupt() noexcept override { ++to_.interrupts; }
     void discard_undelivered(std::size_t count) noexcept override { to_.discarded += count; }
+    void avoid_address() noexcept override { ++to_.avoided_addresses; }
     void close() noexcept override {
         ++to_.closes;
         sent_.clear();

@@ -63,7 +63,7 @@ public:
     socket take() noexcept {
         auto taken = std::move(connected_);
         give_up();
-        was_last_silent_ = false;
+        was_last_useless_ = false;
         return taken;
     }
     void give_up() noexcept {
@@ -78,7 +78,7 @@ public:
     /// From now on, attempts begin behind the address that has connected, or, if none has, with the last of several that were tried.
     void move_on() noexcept {
         begins_behind_ = current_;
-        was_last_silent_ = !is_waiting();
+        was_last_useless_ = !is_waiting();
     }
 
     /// Appends what poll(2) has to watch for this object.
@@ -90,8 +90,8 @@ public:
 
 private:
     static constexpr std::chrono::milliseconds head_start{100};
-    // An address that accepts connections and then says nothing would win every race against a good one that is farther away.
-    static constexpr std::chrono::milliseconds head_start_on_silent{500};
+    // An address that accepts connections and then fails would win every race against a good one that is farther away.
+    static constexpr std::chrono::milliseconds head_start_on_useless{500};
 
     struct attempt {
         socket over;
@@ -167,8 +167,8 @@ private:
             return;
         }
         ++next_;
-        const bool is_silent_next = was_last_silent_ && next_ + 1 == addresses_.size();
-        next_at_ = lease_clock::now() + (is_silent_next ? head_start_on_silent : head_start);
+        const bool is_useless_next = was_last_useless_ && next_ + 1 == addresses_.size();
+        next_at_ = lease_clock::now() + (is_useless_next ? head_start_on_useless : head_start);
         // A non-blocking connect continues after a signal (connect(2)).
         if (error != 0 && error != EINPROGRESS && error != EINTR) {
             why = std::generic_category().message(error);
@@ -211,9 +211,9 @@ private:
     lookup lookup_;
     std::vector<socket_address> addresses_;
     std::optional<socket_address> begins_behind_;
-    socket_address current_;       // the one that move_on() leaves behind
-    bool was_last_silent_ = false; // the address that comes last now has just connected in vain
-    std::size_t next_ = 0;         // how many have been tried
+    socket_address current_;        // the one that move_on() leaves behind
+    bool was_last_useless_ = false; // the address that comes last now has just connected in vain
+    std::size_t next_ = 0;          // how many have been tried
     time_point next_at_{};
     std::vector<attempt> attempts_;
     std::vector<pollfd> entries_;
