@@ -45,7 +45,8 @@ target_link_libraries(distlock_hiredis INTERFACE distlock::distlock
 add_library(distlock_openssl INTERFACE)
 add_library(distlock::openssl ALIAS distlock_openssl)
 set_target_properties(distlock_openssl PROPERTIES EXPORT_NAME openssl)
-target_link_libraries(distlock_openssl INTERFACE distlock::distlock OpenSSL::SSL)
+set(distlock_no_openssl distlock::OpenSSL_was_not_found__on_Debian_install_libssl-dev)
+target_link_libraries(distlock_openssl INTERFACE distlock::distlock $<IF:$<TARGET_EXISTS:OpenSSL::SSL>,OpenSSL::SSL,${distlock_no_openssl}>)
 
 if(DISTLOCK_INSTALL)
     include(cmake/install.cmake)

@@ -6,6 +6,10 @@
 
 cmake_policy(VERSION 3.22) # only for this file: the project may have older policies
 
+if(NOT CMAKE_CXX_COMPILER_LOADED) # the compiled targets need it, even if nothing links them
+    enable_language(CXX)
+endif()
+
 include(CMakeFindDependencyMacro)
 find_dependency(Threads)
 

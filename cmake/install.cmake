@@ -10,6 +10,7 @@ install(TARGETS distlock EXPORT distlock-targets INCLUDES DESTINATION ${CMAKE_IN
 install(TARGETS distlock_hiredis distlock_openssl EXPORT distlock-targets)
 install(DIRECTORY include/distlock DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} FILES_MATCHING PATTERN *.hpp PATTERN *.cpp)
 install(EXPORT distlock-targets NAMESPACE distlock:: DESTINATION ${package_dir})
+export(EXPORT distlock-targets NAMESPACE distlock::) # a parent project's export(EXPORT) needs that
 
 # Headers only, so neither the processor nor the pointer size matters. Before 1.0, a minor version may break
 # compatibility.

@@ -79,6 +79,15 @@ if(WAY STREQUAL "missing_packages")
                     OUTPUT_QUIET ERROR_VARIABLE errors)
     expect("hiredis_was_not_found__on_Debian_install_libhiredis-dev" "${errors}")
     expect("link interface of target .distlock_mutex" "${errors}")
+    file(WRITE ${SCRATCH}/tls/CMakeLists.txt "
+        cmake_minimum_required(VERSION 3.22)
+        project(tls CXX)
+        add_subdirectory(${ROOT} distlock)
+        add_executable(tls ${program})
+        target_link_libraries(tls distlock::openssl)")
+    execute_process(COMMAND ${cmake} -S ${SCRATCH}/tls -B ${SCRATCH}/tls/build -D CMAKE_DISABLE_FIND_PACKAGE_OpenSSL=ON
+                    OUTPUT_QUIET ERROR_VARIABLE errors)
+    expect("OpenSSL_was_not_found__on_Debian_install_libssl-dev" "${errors}")
     # Installing the headers needs no hiredis.
     run(${cmake} -S ${ROOT} -B ${SCRATCH}/headers -D CMAKE_DISABLE_FIND_PACKAGE_hiredis=ON)
     run(${CMAKE_COMMAND} --install ${SCRATCH}/headers --prefix ${SCRATCH}/prefix)
@@ -189,6 +198,10 @@ if(WAY STREQUAL "wrong_version")
     expect("found: 1, modules: ''" "${errors_OFF}")
     expect("libhiredis-dev.*found: 0, modules: ''" "${errors_ON}")
 
+    # The compiled targets need a C++ compiler, even if nothing links them.
+    file(WRITE ${SCRATCH}/in_c/CMakeLists.txt "cmake_minimum_required(VERSION 3.22)\nproject(in_c C)\nfind_package(distlock REQUIRED)\n")
+    run(${cmake} -S ${SCRATCH}/in_c -B ${SCRATCH}/in_c/build ${installed})
+
     # A packager may put the headers elsewhere.
     run(${cmake} -S ${ROOT} -B ${SCRATCH}/layout -D CMAKE_INSTALL_INCLUDEDIR=headers/ours
         -D DISTLOCK_BUILD_TESTS=OFF -D DISTLOCK_BUILD_BENCH=OFF -D DISTLOCK_BUILD_EXAMPLES=OFF)
@@ -242,6 +255,15 @@ elseif(WAY STREQUAL "fetched_hiredis")
     endif()
 else()
     run(${configure} -D DISTLOCK_SOURCE_DIR=${ROOT} -B ${SCRATCH}/build)
+    file(WRITE ${SCRATCH}/exports/CMakeLists.txt "
+        cmake_minimum_required(VERSION 3.22)
+        project(exports CXX)
+        add_subdirectory(${ROOT} distlock)
+        add_library(theirs INTERFACE)
+        target_link_libraries(theirs INTERFACE distlock::hiredis)
+        install(TARGETS theirs EXPORT their-targets)
+        export(EXPORT their-targets)")
+    run(${cmake} -S ${SCRATCH}/exports -B ${SCRATCH}/exports/build -D DISTLOCK_INSTALL=ON)
     # As a subdirectory of another project, we must not build our tests or examples.
     file(GLOB_RECURSE ours ${SCRATCH}/build/distlock/*_tests* ${SCRATCH}/build/distlock/*seckill*)
     if(ours)
