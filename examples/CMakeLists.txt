@@ -42,6 +42,7 @@ endforeach()
 if(TARGET with_lock)
     # cmake --install build --component with_lock
     install(TARGETS with_lock RUNTIME DESTINATION bin COMPONENT with_lock EXCLUDE_FROM_ALL)
+    target_compile_definitions(with_lock PRIVATE WITH_LOCK_VERSION="${PROJECT_VERSION}")
     if(OPENSSL_FOUND)
         target_link_libraries(with_lock PRIVATE distlock::openssl)
         target_compile_definitions(with_lock PRIVATE WITH_LOCK_HAS_TLS)

@@ -32,8 +32,8 @@ The lock is renewed for as long as the command runs, and released at its end.)";
 constexpr const char* footer = R"(Durations have a unit: 500ms, 10s, 2min, 1h.
 
 The command finds the lock's key in DISTLOCK_KEY, and in DISTLOCK_FENCE a number that is greater than
-that of every earlier owner: storage that refuses smaller numbers is safe from late writes. (Commands
-that run together, by --shared or --permits, have no number.)
+that of every earlier owner: storage that refuses smaller numbers is safe from late writes. (There is
+none with --shared, or with any --permits.)
 
 The command never runs on without the lock. If the lock cannot be renewed, the command and all that it
 has started get TERM before the lease is over (when a quarter of the ttl is left, 10 s at most), and KILL
@@ -43,7 +43,8 @@ process, its children may get only KILL, and late if the machine has thousands o
 A command that stops only itself keeps the lock and the terminal, until with_lock gets TERM or HUP.
 Ctrl-C and Ctrl-Z work too, unless the command has taken the terminal over, as a shell does.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
-ended the command, or with_lock has got TERM, that is ended too.
+ended the command, or with_lock has got TERM, that is ended too: by TERM, and by KILL after an eighth
+of the ttl (5 s at most). To give a program more time, start it directly or with the shell's exec.
 with_lock runs as two processes: if both get KILL or STOP, nobody is left to end what the command has
 started, and the lock stays taken until its ttl is over. "timeout -k" and "kill -9 %1" do that, because
 they signal the whole process group: write "timeout --foreground -k".
@@ -100,7 +101,10 @@ command_line parse(int argc, char** argv) {
     CLI::App app{description, "with_lock"};
     app.formatter(std::make_shared<usage>());
     app.footer(footer);
-    app.add_option("KEY", chosen.key, "The name of the lock. It may have a } only if it has a\nhash tag, as in a{b}c")
+    app.set_version_flag("--version", "with_lock " WITH_LOCK_VERSION);
+    app.add_option("KEY", chosen.key,
+                   "The name of the lock. It cannot begin with a dash, and may\nhave a } only if it has a hash tag, as "
+                   "in a{b}c")
         ->required();
     auto* const url =
         app.add_option(
@@ -146,7 +150,7 @@ command_line parse(int argc, char** argv) {
         ->check(CLI::Range(std::int64_t{1}, std::int64_t{1'000'000'000}).description(""))
         ->type_name("N")
         ->excludes(shared);
-    app.add_flag("--inspect", chosen.inspect, "Run nothing, say who holds the lock");
+    app.add_flag("--inspect", chosen.inspect, "Run nothing, say who holds the lock. Of several holders it\nnames one");
     try {
         app.parse(static_cast<int>(dashes - argv), argv);
     } catch (const CLI::Success& help) {

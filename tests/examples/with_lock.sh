@@ -758,6 +758,8 @@ FLAGS
     expect_part 'message about an empty variable' "$err" 'DISTLOCK_URL is empty'
     run "$with_lock" --min-hold 1h job -- true
     expect_part 'the cure for a long --min-hold' "$err" '--ttl 1h'
+    run "$with_lock" --version
+    [[ "$code $out" =~ ^0\ with_lock\ [0-9]+[.][0-9]+[.][0-9]+$ ]] || fail "--version: $code $out"
     run "$with_lock" --help
     expect 'exit code of --help' "$code" 0
     for flag in url wait nonblock conflict-exit-code ttl min-hold fair inspect; do
