@@ -37,7 +37,7 @@ struct lock_info {
 /// Returns who holds `key`, or nothing if it is free. One round trip; blocks for the connection's time-out, at most
 /// ten seconds. Sets `ec` if there is a problem with the server, or if the key is not a lock (errc::refused,
 /// WRONGTYPE). Then `why`, unless it is null, gets the reason. If the masters of a quorum disagree, this is the answer
-/// that most of them gave, even if that is no majority.
+/// that most of them gave, even if that is no majority; but only a majority can say that the lock is free.
 template <connection Conn, clock_source Clock = lease_clock>
 std::optional<lock_info> inspect(Conn& conn, std::string_view key, std::error_code& ec, std::string* why = nullptr) {
     ec.clear();

@@ -134,6 +134,13 @@ TEST_F(Votes, about_different_holders_are_decided_when_nobody_is_left_to_answer)
     EXPECT_TRUE(of({yes(held_by("a")), yes(held_by("b")), silent()}).is_decided(holder, 0));
 }
 
+// The silent master may have the holder's second vote.
+TEST_F(Votes, say_that_a_lock_is_free_only_by_a_majority) {
+    const auto nobody = reply::array({reply::nil(), reply::integer(-2)});
+    EXPECT_EQ(merged(holder, of({yes(nobody), yes(held_by("a")), silent()})), held_by("a"));
+    EXPECT_EQ(merged(holder, of({yes(held_by("a")), yes(nobody), yes(nobody)})), nobody);
+}
+
 TEST_F(Votes, that_name_no_holder_do_not_agree_on_one) {
     EXPECT_FALSE(of({yes(), yes(), asked()}).is_decided(holder, 1));
 }

@@ -182,7 +182,11 @@ private:
 
     reply common_answer(const protocol::command& asked) {
         if (names_holder(asked)) {
-            const auto share = [this](const vote& each) { return sharing(each); };
+            // Without a majority for "nobody", the owner may have its quorum with masters that have not answered.
+            const auto share = [this](const vote& each) {
+                const auto count = sharing(each);
+                return count >= needed() || protocol::holder::in(each.answer) ? count : 0;
+            };
             return std::move(std::ranges::max_element(all, {}, share)->answer);
         }
         reply* common = nullptr;
