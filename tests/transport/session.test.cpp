@@ -50,6 +50,16 @@ protected:
     std::string why;
 };
 
+TEST_F(Session, asks_for_its_rights_again_if_the_server_was_loading) {
+    session to{{}, {}, std::make_shared<test::fake_source>(there)};
+    for (const auto& rights : {reply::error("LOADING Redis is loading the dataset in memory"), reply::integer(1)}) {
+        ASSERT_EQ(login(to).back().front(), "EVAL");
+        hear(to, self);
+        EXPECT_FALSE(hear(to, rights));
+        EXPECT_EQ(to.was_busy(), rights.is_error());
+    }
+}
+
 TEST_F(Session, authenticates_and_selects_the_database_in_one_go) {
     endpoint server;
     server.user = "me";
