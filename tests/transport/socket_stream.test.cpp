@@ -7,6 +7,7 @@
 #include <gtest/gtest.h>
 
 #include <array>
+#include <atomic>
 #include <cerrno>
 #include <chrono>
 #include <cstddef>
@@ -102,6 +103,26 @@ TEST_F(SocketStream, discards_it_although_a_forked_child_has_a_copy_of_the_socke
     int error = 0;
     EXPECT_LT(close_and_count_what_arrives(error), sent);
     EXPECT_EQ(error, ECONNRESET);
+}
+
+// ThreadSanitizer must not report this.
+TEST_F(SocketStream, discards_it_while_another_thread_receives) {
+    const auto sent = fill();
+    std::atomic<bool> is_discarded{false}; // relaxed, so that the sanitizer sees no order
+    std::jthread receiver{[&] {
+        while (!is_discarded.load(std::memory_order_relaxed)) {
+            std::this_thread::yield();
+        }
+        std::array<char, 1> buffer{};
+        int error = 0;
+        EXPECT_EQ(near.receive(buffer, lease_clock::time_point::max(), error), 0U);
+    }};
+    near.discard_undelivered(100);
+    near.interrupt();
+    is_discarded.store(true, std::memory_order_relaxed);
+    receiver.join();
+    int error = 0;
+    EXPECT_LT(close_and_count_what_arrives(error), sent);
 }
 
 TEST_F(SocketStream, discards_nothing_if_fewer_octets_are_undelivered) {

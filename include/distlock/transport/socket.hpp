@@ -4,6 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/detail/system.hpp"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -91,7 +92,9 @@ public:
             ::setsockopt(fd_, SOL_SOCKET, SO_LINGER, &not_at_all, sizeof not_at_all);
             sockaddr nowhere{};
             nowhere.sa_family = AF_UNSPEC;
-            [[maybe_unused]] const int refused = ::connect(fd_, &nowhere, sizeof nowhere);
+            // On a copy, because ThreadSanitizer takes a connect(2) for a race with every other use of its descriptor.
+            const auto copy = owned(::fcntl(fd_, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
+            [[maybe_unused]] const int refused = ::connect(copy.is_open() ? copy.fd_ : fd_, &nowhere, sizeof nowhere);
         }
     }
 
