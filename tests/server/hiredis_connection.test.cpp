@@ -506,6 +506,20 @@ TEST_F(HiredisConnection, GivesAFarAddressMoreTimeBeforeItTriesOneThatWasSilent)
     }
 }
 
+TEST_F(HiredisConnection, GivesItThatTimeEvenIfOtherAddressesRefuse) {
+    const host_with_a_dead_address dead{server().port()};
+    const endpoint host{.host = test::host_with_four_addresses, .port = dead.name.port};
+    std::string why;
+    detail::socket_stream to_host;
+    for (const auto head_start : {0ms, 500ms}) {
+        const auto begun = lease_clock::now();
+        ASSERT_EQ(to_host.connect(host, begun + plenty, why), stream::progress::connected);
+        EXPECT_GE(lease_clock::now() - begun, head_start);
+        to_host.avoid_address();
+        to_host.close();
+    }
+}
+
 TEST_F(HiredisConnection, FullUnixQueueEndsAtTheTimeOutToo) {
     const test::temp_dir dir;
     const auto path = (dir.path() / "s").string();

@@ -42,14 +42,14 @@ public:
             if (addresses_.empty() && !find_addresses(to, until, why)) {
                 return lookup_.pending() ? progress::pending : progress::failed;
             }
-            if (next_ < addresses_.size() && lease_clock::now() >= next_at_) {
+            if (next_ < addresses_.size() && lease_clock::now() >= next_due()) {
                 begin_next(why);
             }
             if (next_ == addresses_.size() && attempts_.empty()) {
                 give_up();
                 return progress::failed;
             }
-            if (check(next_ < addresses_.size() ? std::min(until, next_at_) : until, why)) {
+            if (check(next_ < addresses_.size() ? std::min(until, next_due()) : until, why)) {
                 return progress::connected;
             }
             const bool has_next = next_ < addresses_.size();
@@ -96,7 +96,14 @@ private:
     struct attempt {
         socket over;
         socket_address to;
+        time_point begun_at;
     };
+
+    /// When the next address is to be tried. Precondition: there is one.
+    time_point next_due() const noexcept {
+        const bool is_held_back = was_last_useless_ && next_ + 1 == addresses_.size() && is_waiting();
+        return is_held_back ? attempts_.back().begun_at + head_start_on_useless : next_at_;
+    }
 
     bool find_addresses(const endpoint& to, time_point until, std::string& why) {
         next_ = 0;
@@ -167,8 +174,7 @@ private:
             return;
         }
         ++next_;
-        const bool is_useless_next = was_last_useless_ && next_ + 1 == addresses_.size();
-        next_at_ = lease_clock::now() + (is_useless_next ? head_start_on_useless : head_start);
+        next_at_ = lease_clock::now() + head_start;
         // A non-blocking connect continues after a signal (connect(2)).
         if (error != 0 && error != EINPROGRESS && error != EINTR) {
             why = std::generic_category().message(error);
@@ -179,7 +185,7 @@ private:
             set_tcp_options(made);
         }
         why = std::generic_category().message(ETIMEDOUT);
-        attempts_.push_back({std::move(made), address});
+        attempts_.push_back({std::move(made), address, lease_clock::now()});
     }
 
     /// Waits until an attempt succeeds or fails, or until `wake`. Returns true if a socket is connected.
