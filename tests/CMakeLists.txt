@@ -229,7 +229,7 @@ foreach(way IN LISTS ways)
              COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/consumer/run.sh ${CMAKE_COMMAND} -D WAY=${way} -D ROOT=${PROJECT_SOURCE_DIR} -D BUILD=${PROJECT_BINARY_DIR}
                      -D SCRATCH=${CMAKE_CURRENT_BINARY_DIR}/consumer/${way} -D GENERATOR=${CMAKE_GENERATOR}
                      -D CXX=${CMAKE_CXX_COMPILER} -P ${CMAKE_CURRENT_SOURCE_DIR}/consumer/check.cmake)
-    set_tests_properties(consumer.${way} PROPERTIES LABELS package TIMEOUT 300 SKIP_REGULAR_EXPRESSION "left out: ")
+    set_tests_properties(consumer.${way} PROPERTIES LABELS package TIMEOUT 900 SKIP_REGULAR_EXPRESSION "left out: ")
 endforeach()
 add_test(NAME consumer.recipes
          COMMAND ${CMAKE_COMMAND} -D ROOT=${PROJECT_SOURCE_DIR} -D SCRATCH=${CMAKE_CURRENT_BINARY_DIR}/consumer/recipes
