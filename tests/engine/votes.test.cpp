@@ -149,6 +149,7 @@ TEST_F(Votes, ignore_answers_that_are_left_from_an_earlier_round) {
     EXPECT_FALSE(of({yes(), no(reply::integer(-7)), {state::asked, reply::integer(-7)}}).is_held());
     EXPECT_FALSE(of({yes(held_by("a")), yes(held_by("b")), {state::asked, held_by("a")}}).is_decided(holder, 1));
     EXPECT_EQ(merged(acquire, of({{state::asked, reply::integer(9)}, yes(), yes()})), reply::status("OK"));
+    EXPECT_EQ(merged(holder, of({{state::asked, held_by("a")}, yes(), yes()})), reply::status("OK"));
 }
 
 TEST_F(Votes, against_are_a_result_only_if_most_have_answered) {

@@ -185,7 +185,8 @@ private:
             // Without a majority for "nobody", the owner may have its quorum with masters that have not answered.
             const auto share = [this](const vote& each) {
                 const auto count = sharing(each);
-                return count >= needed() || protocol::holder::in(each.answer) ? count : 0;
+                return std::pair{each.is == vote::state::yes,
+                                 count >= needed() || protocol::holder::in(each.answer) ? count : 0};
             };
             return std::move(std::ranges::max_element(all, {}, share)->answer);
         }
