@@ -5,6 +5,7 @@
 #include <distlock/fair_lock.hpp>
 #include <distlock/hiredis.hpp>
 #include <distlock/inspect.hpp>
+#include <distlock/multi_lock.hpp>
 #include <distlock/protocol/server_errors.hpp>
 #include <distlock/redis_lock.hpp>
 #include <distlock/watchdog.hpp>
@@ -267,6 +268,23 @@ TEST_F(Refusals, NoPermission) {
         expect_refused(lock, "NOPERM");
     }
     ask({"ACL", "DELUSER", "guest", "reader"});
+}
+
+TEST_F(Refusals, NoRightToWriteTheSecondOfTwoLocks) {
+    if (!has_script_flags()) {
+        GTEST_SKIP() << "Redis 6.2 has no selectors";
+    }
+    ask({"ACL", "SETUSER", "half", "on", ">pw", "~*", "+@all", "-set", "(~a +set)"});
+    {
+        hiredis_connection half{server().url_unix(), {.user = "half", .password = "pw"}};
+        multi_lock both{half, {"a", "b"}, {.ttl = 1h}};
+        std::error_code ec;
+        EXPECT_FALSE(both.try_lock(ec));
+        EXPECT_EQ(ec, errc::refused) << both.last_error();
+        EXPECT_LE(number({"PTTL", "a"}), 1);
+    }
+    ask({"DEL", "a"});
+    ask({"ACL", "DELUSER", "half"});
 }
 
 // The first lock() reports it. Otherwise the lock would be granted, and nobody could release it.

@@ -291,14 +291,17 @@ for i = 1, #KEYS, step do
 end
 if counters > 0 then fence = math.max(us, fence + 1) end
 keep_counters()
-for i = 1, #KEYS, step do
-  lock = KEYS[i]
-  hold(token, limit, ms)
+-- A script is not rolled back. If we may write only some of several locks, find that out while those are taken for 1 ms.
+for _, ttl in ipairs(#KEYS > step and waited < 0 and {1, ms} or {ms}) do
+  for i = 1, #KEYS, step do
+    lock = KEYS[i]
+    hold(token, limit, ttl)
+  end
 end
 return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "0b53ecb8bd431aaa3a37050a07c77898fca97fa3"};
+inline constexpr script line_script{line_text.text(), "c0b4acba0c3a30afeddb88616f4775fd455904ed"};
 
 } // namespace distlock::protocol
