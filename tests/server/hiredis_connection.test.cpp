@@ -448,6 +448,19 @@ TEST_F(HiredisConnection, MovesOnFromAnAddressThatAcceptsButNeverAnswers) {
     }
 }
 
+TEST_F(HiredisConnection, TheFirstTryGetsPastAnAddressThatAcceptsAndCloses) {
+    const auto forwarder = listen_at_second_address(server().port(), 100);
+    const std::jthread closes{[&] { ::close(::accept(forwarder.descriptor(), nullptr, nullptr)); }};
+    hiredis_connection conn{std::string{"redis://"} + test::host_with_ordered_addresses + ':' +
+                                std::to_string(server().port()),
+                            {.connect_timeout = plenty}};
+    redis_lock lock{conn, "k"};
+    std::error_code ec;
+    EXPECT_TRUE(lock.try_lock(ec)) << lock.last_error();
+    EXPECT_EQ(lock.release(ec), release_outcome::released);
+    ::shutdown(forwarder.descriptor(), SHUT_RDWR); // ends accept() if nobody has come
+}
+
 TEST_F(HiredisConnection, MovesOnFromTheAddressThatWasSilentAndNotFromADeadOneBeforeIt) {
     const auto silent = listen_at_second_address(server().port(), 100);
     const auto port = static_cast<std::uint16_t>(server().port());
@@ -493,30 +506,20 @@ TEST_F(HiredisConnection, GoesOnWithTheLastAddressThatItHasTriedInVain) {
     EXPECT_EQ(number_of_peer(to_host.take()), 4U);
 }
 
-TEST_F(HiredisConnection, GivesAFarAddressMoreTimeBeforeItTriesOneThatWasSilent) {
-    const host_with_a_dead_address host{server().port()};
-    std::string why;
-    detail::socket_stream to_host;
-    for (const auto head_start : {100ms, 500ms}) {
-        const auto begun = lease_clock::now();
-        ASSERT_EQ(to_host.connect(host.name, begun + plenty, why), stream::progress::connected);
-        EXPECT_GE(lease_clock::now() - begun, head_start);
-        to_host.avoid_address();
-        to_host.close();
-    }
-}
-
-TEST_F(HiredisConnection, GivesItThatTimeEvenIfOtherAddressesRefuse) {
+TEST_F(HiredisConnection, GivesAFarAddressMoreTimeBeforeItTriesOneThatWasSilentEvenIfOthersRefuse) {
     const host_with_a_dead_address dead{server().port()};
-    const endpoint host{.host = test::host_with_four_addresses, .port = dead.name.port};
-    std::string why;
-    detail::socket_stream to_host;
-    for (const auto head_start : {0ms, 500ms}) {
-        const auto begun = lease_clock::now();
-        ASSERT_EQ(to_host.connect(host, begun + plenty, why), stream::progress::connected);
-        EXPECT_GE(lease_clock::now() - begun, head_start);
-        to_host.avoid_address();
-        to_host.close();
+    for (const auto& [name, first_head_start] :
+         {std::pair{test::host_with_ordered_addresses, 100ms}, {test::host_with_four_addresses, 0ms}}) {
+        std::string why;
+        detail::socket_stream to_host;
+        for (const auto head_start : {first_head_start, 500ms}) {
+            const auto begun = lease_clock::now();
+            ASSERT_EQ(to_host.connect({.host = name, .port = dead.name.port}, begun + plenty, why),
+                      stream::progress::connected);
+            EXPECT_GE(lease_clock::now() - begun, head_start) << name;
+            to_host.avoid_address();
+            to_host.close();
+        }
     }
 }
 

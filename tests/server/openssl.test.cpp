@@ -223,6 +223,17 @@ TEST_F(OpenSsl, AnAddressThatOnlyAnswersTheHandshakeIsLeft) {
     silent.kill9();
 }
 
+TEST_F(OpenSsl, TheFirstTryGetsPastAnAddressThatFailsTheHandshake) {
+    const auto port = std::to_string(server().port());
+    authority stranger;
+    auto beside = stranger.server();
+    beside.args.insert(beside.args.end(), {"--bind", "127.0.0.2", "--tls-port", port});
+    const redis_server untrusted{beside};
+    hiredis_connection conn{std::string{"rediss://"} + host_with_ordered_addresses + ':' + port,
+                            with_tls({.server_name = "localhost"})};
+    EXPECT_EQ(run(conn, {"PING"}), reply::status("PONG")) << conn.last_error();
+}
+
 TEST_F(OpenSsl, DeadlinesHoldInTheHandshakeAndAfterIt) {
     hiredis_connection connected{server().url_tcp(), with_tls()};
     run(connected, {"PING"});

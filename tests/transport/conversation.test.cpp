@@ -109,6 +109,48 @@ TEST_F(Conversation, avoids_an_address_that_answers_nothing_but_the_login) {
     EXPECT_EQ(there.avoided_addresses, 1) << "it was not asked";
 }
 
+TEST_F(Conversation, a_command_waits_for_each_address_of_a_host_that_ends_connections_at_once) {
+    const std::initializer_list<std::function<void()>> ways{
+        [&] { there.connecting = stream::progress::failed; }, // as in a TLS handshake
+        [&] { there.send_error = EPIPE; }, [&] { there.is_silent = there.is_closing = true; }};
+    for (const auto& end_connections : ways) {
+        start_over();
+        there.other_addresses = 2;
+        end_connections();
+        for (const int connects : {3, 6}) {
+            const auto asked = ask({"PING"});
+            ASSERT_TRUE(wait(asked));
+            EXPECT_EQ(asked->ec, errc::unreachable);
+            EXPECT_EQ(there.connects, connects);
+        }
+    }
+}
+
+TEST_F(Conversation, but_not_after_the_time_to_connect_or_after_a_refusal) {
+    there.other_addresses = 2;
+    there.is_silent = there.is_closing = true;
+    there.delay = 600ms;
+    expect_failure(ask({"PING"}), errc::unreachable, "the server closed the connection");
+    EXPECT_EQ(there.connects, 2);
+
+    start_over({.password = "wrong"});
+    there.other_addresses = 2;
+    there.answer = [](const argv&) { return "-WRONGPASS no\r\n"; };
+    for (const int connects : {1, 2}) {
+        ASSERT_TRUE(wait(ask({"PING"})));
+        EXPECT_EQ(there.connects, connects);
+    }
+}
+
+TEST_F(Conversation, gives_a_release_more_time_only_if_the_server_has_answered_the_login) {
+    open();
+    there.is_silent = true;
+    const auto release = ask({"EVAL", std::string(10'000, 'x'), "0"}, true);
+    with->finish(in(10s));
+    EXPECT_EQ(there.streams, 2);
+    EXPECT_EQ(release->patience, 2s);
+}
+
 // Its address may lead to the next master by now.
 TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_in_a_loop) {
     open();

@@ -91,6 +91,7 @@ struct fake_server {
 
     stream::progress connecting = stream::progress::connected; // `failed` takes no time, unlike with `is_down`
     bool says_what_it_waits_for = true;
+    std::size_t other_addresses = 0;
     int send_error = 0;                                  // what every send() fails with
     std::map<std::string, std::string> client_answers{}; // by subcommand of CLIENT, instead of carrying it out
     std::map<std::string, int> client_commands{};        // how often it has heard each subcommand
@@ -164,7 +165,10 @@ public:
     }
     void interrupt() noexcept override { ++to_.interrupts; }
     void discard_undelivered(std::size_t count) noexcept override { to_.discarded += count; }
-    void avoid_address() noexcept override { ++to_.avoided_addresses; }
+    std::size_t avoid_address() noexcept override {
+        ++to_.avoided_addresses;
+        return to_.other_addresses;
+    }
     void close() noexcept override {
         ++to_.closes;
         sent_.clear();

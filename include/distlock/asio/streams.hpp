@@ -57,7 +57,7 @@ public:
     }
     void interrupt() noexcept override { plain_.interrupt(); }
     void discard_undelivered(std::size_t count) noexcept override { plain_.discard_undelivered(count); }
-    void avoid_address() noexcept override { plain_.avoid_address(); }
+    std::size_t avoid_address() noexcept override { return plain_.avoid_address(); }
 
     std::size_t send(std::string_view octets, time_point until, int& error) override {
         std::size_t sent = 0;

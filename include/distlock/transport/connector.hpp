@@ -62,6 +62,7 @@ public:
     /// The connected socket.
     socket take() noexcept {
         auto taken = std::move(connected_);
+        passed_over_ = addresses_.size() - next_ + attempts_.size() - 1;
         give_up();
         was_last_useless_ = false;
         return taken;
@@ -73,6 +74,8 @@ public:
         next_at_ = {};
     }
 
+    /// How many other addresses had not failed when take() was called.
+    std::size_t passed_over() const noexcept { return passed_over_; }
     /// True while an address that was tried has not answered.
     bool is_waiting() const noexcept { return !attempts_.empty(); }
     /// From now on, attempts begin behind the address that has connected, or, if none has, with the last of several that were tried.
@@ -220,6 +223,7 @@ private:
     socket_address current_;        // the one that move_on() leaves behind
     bool was_last_useless_ = false; // the address that comes last now has just connected in vain
     std::size_t next_ = 0;          // how many have been tried
+    std::size_t passed_over_ = 0;
     time_point next_at_{};
     std::vector<attempt> attempts_;
     std::vector<pollfd> entries_;

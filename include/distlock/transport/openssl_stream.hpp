@@ -88,8 +88,6 @@ public:
                : verdict != X509_V_OK
                    ? "certificate verify failed: " + std::string{X509_verify_cert_error_string(verdict)}
                    : describe(error);
-        avoid_address();
-        close();
         return progress::failed;
     }
 
@@ -100,7 +98,7 @@ public:
     }
     void interrupt() noexcept override { plain_->interrupt(); }
     void discard_undelivered(std::size_t count) noexcept override { plain_->discard_undelivered(count); }
-    void avoid_address() noexcept override { plain_->avoid_address(); }
+    std::size_t avoid_address() noexcept override { return plain_->avoid_address(); }
 
     std::size_t send(std::string_view octets, time_point until, int& error) override {
         std::size_t sent = 0;

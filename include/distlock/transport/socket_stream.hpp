@@ -42,10 +42,11 @@ public:
     }
     void interrupt() noexcept override { socket_.interrupt(); }
     void discard_undelivered(std::size_t count) noexcept override { socket_.discard_undelivered(count); }
-    void avoid_address() noexcept override {
+    std::size_t avoid_address() noexcept override {
         if (socket_.is_open() || connector_.is_waiting()) { // otherwise all have refused
             connector_.move_on();
         }
+        return socket_.is_open() ? connector_.passed_over() : 0;
     }
     std::size_t send(std::string_view octets, time_point until, int& error) override {
         return socket_.send(octets, until, error);
