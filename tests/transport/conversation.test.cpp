@@ -142,15 +142,6 @@ TEST_F(Conversation, but_not_after_the_time_to_connect_or_after_a_refusal) {
     }
 }
 
-TEST_F(Conversation, gives_a_release_more_time_only_if_the_server_has_answered_the_login) {
-    open();
-    there.is_silent = true;
-    const auto release = ask({"EVAL", std::string(10'000, 'x'), "0"}, true);
-    with->finish(in(10s));
-    EXPECT_EQ(there.streams, 2);
-    EXPECT_EQ(release->patience, 2s);
-}
-
 // Its address may lead to the next master by now.
 TEST_F(Conversation, leaves_a_server_that_refuses_releases_as_a_replica_but_not_in_a_loop) {
     open();

@@ -267,18 +267,14 @@ TEST_F(QuestionQueueOfASet, the_next_master_hears_of_the_latest_releases_too) {
 }
 
 TEST_F(QuestionQueue, gives_a_large_release_more_time_after_each_connection_that_has_not_answered_it) {
-    const auto large = ask({"EVAL", std::string(8'200, 'x'), "0"}, true);
-    const auto small = ask({"EVAL", std::string(4'000, 'x'), "0"}, true);
+    const auto large = ask({"EVAL", std::string(150'000, 'x'), "0"}, true);
+    const auto small = ask({"EVAL", std::string(60'000, 'x'), "0"}, true);
     for (const auto expected : {2s, 4s, 4s}) {
         send();
-        all.note_overdue();
+        send();
         break_stream();
         EXPECT_EQ(large->patience, expected);
     }
-    send();
-    hear(reply::integer(1), false);
-    ASSERT_EQ(all.oldest(), small.get());
-    all.note_overdue();
     EXPECT_EQ(small->patience, 1s);
 }
 

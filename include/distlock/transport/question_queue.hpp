@@ -197,16 +197,6 @@ public:
         return count - std::min(count, out_.size() - gone_); // another thread may be about to send the undo
     }
 
-    /// Called when the server has answered the login, but not the oldest command in time. A slow network may need longer than that for a release,
-    /// which would then break every connection in turn. But more patience also delays the notice of a dead connection, so it is limited by the size.
-    void note_overdue() noexcept {
-        constexpr std::size_t octets_per_second = 2'048;
-        auto* const late = asked_.first();
-        if (late != nullptr && late->patience < std::chrono::seconds{late->sent_size / octets_per_second}) {
-            late->patience *= 2;
-        }
-    }
-
     /// Called when the connection has broken; `by_server`: the other side has ended it. Returns true if the server may still carry out some of
     /// what was sent.
     bool lose_stream(std::error_code ec, const words& why, bool by_server) noexcept {
@@ -238,6 +228,7 @@ public:
             if (each->is_release && !(by_server && is_cut_too_often(*each))) {
                 // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
                 each->settle(ec, why, monitor_);
+                allow_for_size(*each);
                 each->octets.shrink_to_fit(); // an outage can leave thousands
                 each->sent_at = {};
                 releases.push_back(std::move(each));
@@ -356,6 +347,15 @@ private:
         constexpr std::size_t large = 65'536;
         constexpr std::uint32_t most_cuts = 3;
         return unanswered.octets.size() >= large && ++unanswered.cuts == most_cuts;
+    }
+
+    /// A slow network may need longer than the time-out for the release of a large multi_lock, which would then break every connection in turn.
+    /// But more patience also delays the notice of a dead connection, so it is limited by the size.
+    static void allow_for_size(question_type& unanswered) noexcept {
+        constexpr std::size_t octets_per_second = 32'768;
+        if (unanswered.patience < std::chrono::seconds{unanswered.octets.size() / octets_per_second}) {
+            unanswered.patience *= 2;
+        }
     }
 
     /// Joins unsent commands, so that they are sent together. Not too many, because even a slow network has to take them within one time-out.
