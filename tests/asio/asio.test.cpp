@@ -239,6 +239,38 @@ TEST_F(asio_test, LocksWithCallbacksAndFutures) {
     loop.join();
 }
 
+// As use_future's may. A forked child does not have Asio's system threads, and would wait for ever.
+TEST_F(asio_test, HandlerThatMayRunAnywhereRunsOnTheLoop) {
+    asio_lock lock{redis, "k"};
+    const auto where = std::make_shared<std::atomic<std::thread::id>>();
+    lock.async_lock(asio::bind_executor(asio::system_executor{},
+                                        callback{[where](std::error_code) { *where = std::this_thread::get_id(); }}));
+    run();
+    EXPECT_EQ(where->load(), std::this_thread::get_id());
+    lock.unlock();
+    run();
+    expect_no_keys();
+}
+
+// The sanitizers report it if the loop's thread still has a copy of the strand.
+TEST_F(asio_test, HandlersOwnContextMayEndAsSoonAsItHasRun) {
+    auto busy = asio::make_work_guard(io);
+    std::thread loop{[this] { io.run(); }};
+    int grants = 0;
+    constexpr int rounds = 200;
+    for (int i = 0; i < rounds; ++i) {
+        const auto own = std::make_unique<asio::io_context>();
+        asio_lock lock{redis, "k"};
+        lock.async_lock(
+            asio::bind_executor(asio::make_strand(*own), callback{[&](std::error_code ec) { grants += ec ? 0 : 1; }}));
+        own->run();
+    }
+    busy.reset();
+    loop.join();
+    EXPECT_EQ(grants, rounds);
+    expect_no_keys();
+}
+
 TEST_F(asio_test, EndsAWaitWhenItIsCancelled) {
     asio_pool elsewhere{io, server().url_unix()}; // stands for another process
     run([&]() -> task {
@@ -1000,6 +1032,28 @@ TEST_F(asio_test, KeepsItsLocksWhenTheProcessForks) {
     lock.reset();
     run();
     expect_no_keys();
+}
+
+// Until the child's context has heard of the fork, it shares one timer of the system with its parent.
+TEST_F(asio_test, ForkedChildLeavesItsParentsTimersAlone) {
+    suspend_server(); // so that nothing else wakes the loop
+    asio::io_context loop;
+    asio_pool here{loop, server().url_unix(), {.connect_timeout = 1min}};
+    asio_lock lock{here, "k"};
+    lock.async_lock(callback{[](std::error_code) {}});
+    loop.poll();
+    bool has_rung = false;
+    asio::steady_timer timer{loop, 1ms};
+    timer.async_wait([&](const detail::net_error&) { has_rung = true; });
+    EXPECT_EQ(0, test::in_a_fork([&] {
+                  timer.cancel();
+                  loop.notify_fork(asio::io_context::fork_child);
+                  return 0;
+              }));
+    while (!has_rung && loop.run_one_for(10s) > 0) {
+    }
+    EXPECT_TRUE(has_rung);
+    server().resume();
 }
 
 TEST_F(asio_test, LeavesNothingToWaitForInAForkedChild) {

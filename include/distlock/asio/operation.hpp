@@ -96,7 +96,7 @@ class handled_operation final : public operation<Results...> {
 public:
     handled_operation(const std::shared_ptr<fibers>& on, Handler handler)
         : operation<Results...>{on}
-        , work_{net::get_associated_executor(handler, on->executor())}
+        , work_{std::in_place, net::get_associated_executor(handler, on->executor())}
         , handler_{std::move(handler)} {}
 
     /// From now on the program can cancel the operation. Has to be called in the program's thread.
@@ -125,27 +125,32 @@ public:
     }
 
 private:
+    /// A cancelled timer brings the handler to its executor, so that it runs wherever Asio would run it. With post(), use_future would start Asio's
+    /// system threads, and the handler could end its context while this thread still has a copy of the executor.
     void tell(std::error_code ec, typename operation<Results...>::before_handler before, Results... results) override {
+        std::optional<net::steady_timer> carrier; // destroyed last
+        const auto work = std::move(*work_);
         auto handler = std::move(*handler_);
+        work_.reset();
         handler_.reset();
         if (this->on_->is_over()) {
             return; // like Asio, only destroy the handler
         }
-        const auto where = work_.get_executor();
-        net::post(where, [ec, results..., result = this->delivery_, before = std::move(before),
-                          handler = std::move(handler), work = std::move(work_)]() mutable {
+        auto deliver = [ec, results..., result = this->delivery_, before = std::move(before),
+                        handler = std::move(handler)](const net_error& /*aborted*/) mutable {
             result->is_made = true;
             const bool is_kept = !before || std::exchange(before, nullptr)(result->is_unwanted);
-            work.reset();
             if (!is_kept || ec == errc::cancelled) {
                 std::move(handler)(net_error{net::error::operation_aborted}, Results{}...);
             } else {
                 std::move(handler)(ec ? net_error{ec} : net_error{}, results...); // Boost wraps even an empty code
             }
-        });
+        };
+        carrier.emplace(this->on_->executor(), net::steady_timer::time_point::max());
+        carrier->async_wait(net::bind_executor(work.get_executor(), std::move(deliver)));
     }
 
-    net::executor_work_guard<executor> work_;
+    std::optional<net::executor_work_guard<executor>> work_;
     std::optional<Handler> handler_;
 };
 
