@@ -178,13 +178,6 @@ void release_token(distlock::pool<>& redis, const options& chosen, const std::st
     });
 }
 
-/// The supervisor calls this when the process that had the lock was killed.
-void release_orphan(const options& chosen, const char* token, distlock::lease_clock::duration held) {
-    auto redis = connections_for(chosen);
-    release_token(redis, chosen, token,
-                  std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held)));
-}
-
 template <class Lock>
 int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervisor& command,
              const signal_relay& signals) {
@@ -250,6 +243,11 @@ int hold(const options& chosen) {
     std::signal(SIGCHLD, SIG_DFL); // while it is ignored, waitpid() returns no exit codes
     reserve_standard_streams();
     auto redis = connections_for(chosen);
+    // For the supervisor, if this process is killed. It uses its copy of the pool, because the TLS key may not be readable twice.
+    const auto release_orphan = [&](const char* token, distlock::lease_clock::duration held) {
+        release_token(redis, chosen, token,
+                      std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held)));
+    };
     supervisor command{chosen, release_orphan}; // before there are threads
     const signal_relay signals{command};
     distlock::watchdog watchdog{redis};

@@ -25,7 +25,7 @@ using namespace std::chrono_literals;
 using distlock::lease_clock;
 using distlock::loss_reason;
 
-supervision::supervision(const options& chosen, int socket, const sigset_t& blocked, release_function release)
+supervision::supervision(const options& chosen, int socket, const sigset_t& blocked, const release_function& release)
     : chosen_{chosen}
     , margin_{std::min<duration>(chosen.ttl / 4, 10s)}
     , socket_{socket}
@@ -179,7 +179,7 @@ void supervision::end_all() {
     command_ = 0; // its number may be another process's by now
     wait_for_news(0s);
     if (orphaned_) {
-        release_(chosen_, lease_.token.data(), lease_clock::now() - started_at_);
+        release_(lease_.token.data(), lease_clock::now() - started_at_);
     }
 }
 

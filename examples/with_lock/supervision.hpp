@@ -10,20 +10,21 @@
 #include <sys/types.h>
 
 #include <csignal>
+#include <functional>
 #include <set>
 #include <string>
 
 namespace with_lock {
 
 /// Releases the lease with this token, which has been held for that long.
-using release_function = void (*)(const options& chosen, const char* token, distlock::lease_clock::duration held);
+using release_function = std::function<void(const char* token, distlock::lease_clock::duration held)>;
 
 /// What the supervisor's process does: waits for the lock, runs the command, and ends it before the lease is over.
 class supervision {
 public:
     /// Messages come from `socket`. When it is closed, the process that has the lock is dead. All signals have to be blocked; the command
     /// starts with the signal mask `blocked`.
-    supervision(const options& chosen, int socket, const sigset_t& blocked, release_function release);
+    supervision(const options& chosen, int socket, const sigset_t& blocked, const release_function& release);
 
     /// Returns the exit code.
     int run();
@@ -46,7 +47,7 @@ private:
     duration margin_;
     int socket_;
     sigset_t blocked_;
-    release_function release_;
+    const release_function& release_;
     int child_ended_ = -1; // becomes readable when a child ends
     message lease_;
     terminal terminal_;

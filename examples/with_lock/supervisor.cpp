@@ -20,7 +20,7 @@
 namespace with_lock {
 namespace {
 
-int supervise(const options& chosen, int socket, const sigset_t& blocked, release_function release) {
+int supervise(const options& chosen, int socket, const sigset_t& blocked, const release_function& release) {
     try {
         return supervision{chosen, socket, blocked, release}.run();
     } catch (const std::exception& trouble) {
@@ -32,7 +32,7 @@ int supervise(const options& chosen, int socket, const sigset_t& blocked, releas
 
 } // namespace
 
-supervisor::supervisor(const options& chosen, release_function release) {
+supervisor::supervisor(const options& chosen, const release_function& release) {
     std::array<int, 2> ends{};
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) != 0) {
         throw std::system_error{errno, std::generic_category(), "socketpair"};

@@ -17,7 +17,7 @@ class supervisor {
 public:
     /// Starts it. It waits for the first message to run the command. To be called before there are threads.
     /// If this process is killed, the supervisor calls `release` once the command has ended.
-    supervisor(const options& chosen, release_function release);
+    supervisor(const options& chosen, const release_function& release);
     supervisor(const supervisor&) = delete;
     supervisor& operator=(const supervisor&) = delete;
     /// Ends it, if it has not run the command yet.

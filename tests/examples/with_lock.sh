@@ -703,6 +703,14 @@ tls)
     DISTLOCK_TLS_CERT=$folder/both.pem run "$with_lock" job -- "$with_lock" --inspect job
     expect "with one file, from the environment ($err)" "$code" 0
     lock_is_free || fail 'the lock was not released'
+
+    # The supervisor needs the key too, and it may have come from a pipe.
+    start --ttl 1h --tls-cert "$folder/own.pem" --tls-key <(cat "$folder/own.key") job -- "${listener[@]}" TERM TERM >"$folder/got"
+    eventually there supervisor
+    kill -KILL "$pid"
+    ends 'a killed with_lock' 137
+    eventually gone "$(<"$folder/supervisor")"
+    lock_is_free || fail 'the supervisor has not released the lock'
     ;;
 cluster)
     # Answers each command as a node does that has none of our slots.
