@@ -63,6 +63,11 @@ private:
         if (certificate_file.empty() && !key_file.empty()) {
             refuse("a key_file needs a certificate_file");
         }
+        for (const auto* const path : {&ca_file, &ca_directory, &certificate_file, &key_file}) {
+            if (path->find("-----BEGIN") != path->npos) { // other messages repeat the path, and may end up in a log
+                refuse("a path is expected, not the text of a certificate or a key");
+            }
+        }
 #ifdef OPENSSL_INIT_NO_ATEXIT
         // Otherwise exit() frees what a watchdog may still be using. Only the program's first use of OpenSSL decides this (crypto/init.c).
         OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
@@ -103,6 +108,8 @@ private:
             require(SSL_CTX_use_certificate_chain_file(context, certificate_file.c_str()) == 1, certificate_file);
             require(SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) == 1,
                     "the private key in " + key);
+            // That has only compared the key with a certificate of the same type, such as RSA.
+            require(SSL_CTX_check_private_key(context) == 1, "the private key in " + key + " is not the certificate's");
         }
         return made;
     }

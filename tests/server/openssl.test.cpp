@@ -197,6 +197,10 @@ TEST_F(OpenSsl, FilesThatAreOfNoUseAreRefusedAtOnce) {
     const auto message =
         refused({.certificate_file = trusted().issue("IP:127.0.0.1"), .key_file = other.issue("IP:127.0.0.1")});
     EXPECT_NE(message.find("key values mismatch"), std::string::npos) << message;
+    EXPECT_NE(refused({.certificate_file = trusted().issue("IP:127.0.0.1"), .key_file = other.key_of_another_type()})
+                  .find("is not the certificate's"),
+              std::string::npos);
+    EXPECT_EQ(refused({.certificate_file = "-----BEGIN PRIVATE KEY-----\nsecret"}).find("secret"), std::string::npos);
 }
 
 // ---- trouble

@@ -40,6 +40,14 @@ public:
         return path;
     }
 
+    /// Writes an Ed25519 key, which fits none of these certificates, and returns the path.
+    std::string key_of_another_type() const {
+        identity made = make("somebody", nullptr, "CA:FALSE", 1);
+        made.key.reset(EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519"));
+        write(file("other.pem"), made);
+        return file("other.pem");
+    }
+
     /// Options of a server that uses TLS on its port, with this certificate.
     redis_server_options server(const std::string& certificate, bool asks_for_a_certificate = false) const {
         return {.args = {"--tls-cert-file", certificate, "--tls-key-file", certificate, "--tls-ca-cert-file", ca_file(),
