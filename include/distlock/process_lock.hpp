@@ -161,7 +161,7 @@ public:
         return undisturbed([&] { return outcome_of(lock_.release(ec)); });
     }
 
-    /// As Lock::extend(). Fails with std::errc::operation_not_permitted if the calling thread does not own the lock.
+    /// As Lock::extend(), for the ttl in its options. Fails with std::errc::operation_not_permitted if the calling thread does not own the lock.
     bool extend() {
         if (!turn_.is_mine()) {
             throw std::system_error{not_ours(), "extend " + detail::in_quotes(key())};

@@ -30,8 +30,8 @@ namespace distlock {
 struct quorum_options {
     /// A master that has not answered after this time counts as a vote against. Choose a small part of the ttl, but more than a round trip.
     /// The time begins anew with each answer to an earlier command.
-    /// While a master is being connected to, it gets up to a second. If most masters miss a round and answer again within 0.5 s, as when packets
-    /// get lost, the quorum is five times as patient for the next 10 s, but not beyond 0.5 s.
+    /// While a master is being connected to, it gets up to a second. If most masters miss a round and answer another one in time within 0.5 s, as when
+    /// packets get lost, the quorum is five times as patient for the next 10 s, but not beyond 0.5 s. Masters that stay slower than this time never count.
     std::chrono::milliseconds patience = std::chrono::milliseconds{100};
 };
 

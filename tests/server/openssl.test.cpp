@@ -227,14 +227,20 @@ TEST_F(OpenSsl, AnAddressThatOnlyAnswersTheHandshakeIsLeft) {
     silent.kill9();
 }
 
-TEST_F(OpenSsl, TheFirstTryGetsPastAnAddressThatFailsTheHandshake) {
+TEST_F(OpenSsl, TheFirstTryReportsABadCertificateButGetsPastAnAddressThatCloses) {
     const auto port = std::to_string(server().port());
     authority stranger;
     auto beside = stranger.server();
     beside.args.insert(beside.args.end(), {"--bind", "127.0.0.2", "--tls-port", port});
     const redis_server untrusted{beside};
-    hiredis_connection conn{std::string{"rediss://"} + host_with_ordered_addresses + ':' + port,
-                            with_tls({.server_name = "localhost"})};
+    const auto url = std::string{"rediss://"} + host_with_ordered_addresses + ':' + port;
+    hiredis_connection told{url, with_tls({.server_name = "localhost"})};
+    EXPECT_NE(refusal(told).find("certificate verify failed"), std::string::npos) << told.last_error();
+    EXPECT_EQ(run(told, {"PING"}), reply::status("PONG")) << told.last_error();
+
+    auto only_client = untrusted.connect_admin();
+    only_client.command({"CONFIG", "SET", "maxclients", "1"});
+    hiredis_connection conn{url, with_tls({.server_name = "localhost"})};
     EXPECT_EQ(run(conn, {"PING"}), reply::status("PONG")) << conn.last_error();
 }
 

@@ -199,6 +199,16 @@ TEST_F(ClusterBorrower, knows_that_the_master_of_a_key_has_failed_until_it_answe
     EXPECT_FALSE(lock.has_failed_at("k"));
 }
 
+// Otherwise its leases would hold up one batch of renewals after the other, and those of other masters would expire.
+TEST_F(ClusterBorrower, a_master_that_answers_only_logins_has_failed_too) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv&) { return ""; };
+    for (const bool has_failed : {false, true}) {
+        EXPECT_FALSE(is_served());
+        EXPECT_EQ(lock.has_failed_at("k"), has_failed);
+    }
+}
+
 TEST_F(ClusterBorrower, calls_that_last_less_than_four_round_trips_follow_a_failover) {
     hang(1);
     master = 5;

@@ -126,7 +126,29 @@ TEST_F(Conversation, a_command_waits_for_each_address_of_a_host_that_ends_connec
     }
 }
 
-TEST_F(Conversation, but_not_after_the_time_to_connect_or_after_a_refusal) {
+TEST_F(Conversation, the_next_address_gets_the_whole_time_to_connect) {
+    there.other_addresses = 1;
+    there.is_silent = there.is_closing = true;
+    there.delay = 750ms;
+    there.while_receiving = [&] { there.connecting = stream::progress::pending; };
+    EXPECT_EQ(time_taken_by([&] { expect_failure(ask({"PING"}), errc::unreachable, "still connecting"); }), 1750ms);
+}
+
+TEST_F(Conversation, is_unresponsive_from_the_second_connection_without_an_answer_until_the_next_answer) {
+    open();
+    there.answer = [](const argv&) { return ""; };
+    for (const bool expected : {false, true}) {
+        expect_failure(ask({"PING"}), errc::unknown_outcome, "no reply in time");
+        EXPECT_EQ(with->is_unresponsive(), expected);
+        ASSERT_TRUE(with->opens_by(in(1s)));
+        EXPECT_EQ(with->is_unresponsive(), expected) << "a login says nothing";
+    }
+    there.answer = [](const argv&) { return ":1\r\n"; };
+    open();
+    EXPECT_FALSE(with->is_unresponsive());
+}
+
+TEST_F(Conversation, tries_no_further_address_after_the_time_to_connect_or_after_a_refusal) {
     there.other_addresses = 2;
     there.is_silent = there.is_closing = true;
     there.delay = 600ms;

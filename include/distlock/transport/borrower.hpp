@@ -254,6 +254,8 @@ public:
     bool was_sent() const noexcept { return was_sent_; }
     /// True if the last attempt to connect has failed, whichever lock made it.
     bool has_failed() { return common().has_failed(); }
+    /// See conversation.
+    bool is_unresponsive() { return common().is_unresponsive(); }
     /// When the latest reply has arrived, for whichever lock.
     time_point heard_at() { return common().heard_at(); }
     /// See conversation.

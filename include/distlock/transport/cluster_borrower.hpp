@@ -150,7 +150,7 @@ public:
     /// See exchange.
     bool has_failed_at(std::string_view key) {
         const auto* const master = here().last_master_of(slot_of(key));
-        return master != nullptr && at(*master).has_failed();
+        return master != nullptr && at(*master).is_unresponsive();
     }
 
     /// See borrower.

@@ -88,6 +88,10 @@ public:
                : verdict != X509_V_OK
                    ? "certificate verify failed: " + std::string{X509_verify_cert_error_string(verdict)}
                    : describe(error);
+        if (error == EPROTO) { // the caller has to hear of this, not of what is wrong with the next address
+            avoid_address();
+            close();
+        }
         return progress::failed;
     }
 
