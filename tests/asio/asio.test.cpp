@@ -271,6 +271,21 @@ TEST_F(asio_test, HandlersOwnContextMayEndAsSoonAsItHasRun) {
     expect_no_keys();
 }
 
+#if defined(BOOST_ASIO_ANY_COMPLETION_HANDLER_HPP) || defined(ASIO_ANY_COMPLETION_HANDLER_HPP)
+TEST_F(asio_test, TakesAHandlerWhoseTypeIsErased) {
+    asio_lock lock{redis, "k"};
+    std::optional<std::error_code> met;
+    lock.async_lock(asio::any_completion_handler<void(detail::net_error)>{late([&](std::error_code ec) { met = ec; })});
+    run();
+    EXPECT_FALSE(met);
+    run_late();
+    EXPECT_EQ(met, std::error_code{});
+    lock.unlock();
+    run();
+    expect_no_keys();
+}
+#endif
+
 TEST_F(asio_test, EndsAWaitWhenItIsCancelled) {
     asio_pool elsewhere{io, server().url_unix()}; // stands for another process
     run([&]() -> task {
