@@ -54,7 +54,8 @@ public:
         if (!has(wanted_, key) || now >= until_ || stop_.stop_requested()) {
             return duration::zero();
         }
-        const bool is_in_order = std::ranges::all_of(taken_, [key](const std::string& each) { return each < key; });
+        const bool is_in_order =
+            std::all_of(taken_.begin(), taken_.end(), [key](const std::string& each) { return each < key; });
         // Threads that all wait against the order must not give up at the same time, round after round. The clock is random enough for that.
         const auto random = now.time_since_epoch() / std::chrono::microseconds{1};
         return (until_ - now) / (is_in_order ? 1 : 4 << (random % 6));
@@ -94,7 +95,7 @@ private:
     static constexpr duration longest = std::chrono::seconds{1}; // meanwhile the locks that we hold are idle
 
     static bool has(const std::vector<std::string>& keys, std::string_view key) noexcept {
-        return std::ranges::find(keys, key) != keys.end();
+        return std::find(keys.begin(), keys.end(), key) != keys.end();
     }
 
     /// After a busy key, std::lock unlocks and locks without a pause. A thread that works or rests in between is doing something else.

@@ -117,9 +117,14 @@ private:
                 const auto is_before = [](const socket_address& a, const socket_address& b) {
                     return std::memcmp(a.get(), b.get(), std::min(a.size, b.size)) < 0;
                 };
-                std::ranges::sort(addresses_, is_before);
-                const auto first = std::ranges::upper_bound(addresses_, *begins_behind_, is_before);
-                std::rotate(addresses_.begin(), first, addresses_.end());
+                const auto comes_first = [&](const socket_address& a, const socket_address& b) {
+                    const bool is_behind = is_before(*begins_behind_, a);
+                    return is_behind == is_before(*begins_behind_, b) ? is_before(a, b) : is_behind;
+                };
+                // There are only a few, and std::sort() would take long to compile in every file.
+                for (auto next = addresses_.begin(); next != addresses_.end(); ++next) {
+                    std::iter_swap(next, std::min_element(next, addresses_.end(), comes_first));
+                }
             }
             return !addresses_.empty();
         }
