@@ -130,15 +130,51 @@ TEST_F(Ballot, is_not_more_patient_with_a_silent_master_once_most_have_answered)
     ballot.reset();
 }
 
+/// Answers the commands of other locks for a while, and never ours.
+struct busy_master : fake_master {
+    lease_clock::time_point heard_at() const { return std::min(manual_clock::now(), answers_until); }
+    static void wait_any(std::span<busy_master* const> /*which*/, lease_clock::time_point until) {
+        manual_clock::sleep_until(until, {});
+    }
+
+    lease_clock::time_point answers_until = manual_clock::start() + 700ms;
+};
+
+TEST_F(Ballot, is_more_patient_if_most_masters_miss_a_round_while_they_answer_earlier_commands) {
+    for (const std::size_t silent : {1U, 2U}) {
+        manual_clock::reset();
+        std::array<busy_master, 3> all;
+        for (auto& each : std::span{all}.first(silent)) {
+            each.answers_until = manual_clock::start() - 1ms;
+        }
+        const auto shared = waiting(patience);
+        detail::ballot<busy_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, shared};
+        over.ask(acquire, manual_clock::now() + 10s, ec);
+        EXPECT_EQ(ec, errc::unknown_outcome);
+        EXPECT_EQ(shared->at(manual_clock::now()), silent == 1 ? 500ms : patience);
+    }
+}
+
+TEST_F(Ballot, is_more_patient_if_the_answers_to_a_missed_round_have_come_before_the_next) {
+    for (const bool is_answered_between : {false, true}) {
+        manual_clock::reset();
+        busy_master only;
+        only.answers_until = manual_clock::start() - 1ms;
+        const auto shared = waiting(patience);
+        detail::ballot<busy_master, manual_clock> over{std::array{&only}, shared};
+        over.ask(extension, manual_clock::now() + 10s, ec);
+        only.answers_until += 200ms;
+        manual_clock::advance(2s);
+        if (is_answered_between) { // so the next miss is a new outage
+            only.answers(done).answers(done);
+            EXPECT_EQ(over.ask(extension, manual_clock::now() + 10s, ec), done);
+        }
+        over.ask(extension, manual_clock::now() + 10s, ec);
+        EXPECT_EQ(shared->at(manual_clock::now()), is_answered_between ? patience : 500ms);
+    }
+}
+
 TEST_F(Ballot, waits_as_long_as_the_master_answers_earlier_commands) {
-    struct busy_master : fake_master {
-        static lease_clock::time_point heard_at() {
-            return std::min(manual_clock::now(), manual_clock::start() + 700ms);
-        }
-        static void wait_any(std::span<busy_master* const> /*which*/, lease_clock::time_point until) {
-            manual_clock::sleep_until(until, {});
-        }
-    };
     for (auto* const command : {&extension, &acquire, &release}) {
         manual_clock::reset();
         busy_master only;

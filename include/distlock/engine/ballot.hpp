@@ -264,11 +264,18 @@ private:
             each.end_voting(took);
         }
         const auto yes = votes_.count(vote::state::yes);
-        if (yes + votes_.count(vote::state::no) >= votes_.needed()) {
+        if (const auto answers = yes + votes_.count(vote::state::no); answers >= votes_.needed()) {
             latest_round_ = took;
+            missed_since_ = time_point::max();
             of_quorum_->answered(begun_ + took);
         } else if (took >= patience_ && votes_.count(vote::state::asked) > 0) {
             of_quorum_->missed(begun_ + took);
+            // Masters that stay slow would never answer a round in time.
+            const auto since = std::min(std::exchange(missed_since_, begun_), begun_);
+            const auto slow = std::ranges::count_if(masters_, [since](auto& each) { return each.is_only_slow(since); });
+            if (std::cmp_greater_equal(slow, votes_.needed() - answers)) {
+                of_quorum_->answered(begun_ + took);
+            }
         }
         const bool fails_to_take_it = yes < votes_.needed() && protocol::redlock::grants(*command_);
         left_parts_ = fails_to_take_it && (yes > 0 || is_outstanding());
@@ -316,6 +323,7 @@ private:
     reply result_{};
     std::error_code ec_{};
     lease_clock::duration latest_round_ = std::chrono::milliseconds{150}; // how long a quorum needed to answer
+    time_point missed_since_ = time_point::max(); // when the last missed round began, unless one was answered since
     bool left_parts_ = false;
     bool is_split_ = false;
     bool is_blocked_ = false;

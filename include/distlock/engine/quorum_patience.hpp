@@ -28,7 +28,7 @@ public:
 
     /// Called after a round for which most masters were too late.
     void missed(time_point now) noexcept { were_only_late_before_ = now + longest; }
-    /// Called after a round that most masters have answered.
+    /// Called after a round in which most masters have answered, if only an earlier command.
     void answered(time_point now) noexcept {
         if (now < were_only_late_before_.load()) {
             is_longer_until_ = now + memory;

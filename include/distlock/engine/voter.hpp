@@ -87,12 +87,10 @@ public:
         }
         while (vote_.is == vote::state::asked && receive(command)) {
         }
-        if constexpr (requires { conn_.heard_at(); }) {
-            // A master that is working through the commands before ours is not silent. Commands that were given up would only come again, and make
-            // its backlog longer.
-            if (is_asked() && Clock::now() >= answers_by()) {
-                asked_at_ = std::max(asked_at_, conn_.heard_at());
-            }
+        // A master that is working through the commands before ours is not silent. Commands that were given up would only come again, and make
+        // its backlog longer.
+        if (is_asked() && Clock::now() >= answers_by()) {
+            asked_at_ = std::max(asked_at_, heard_at());
         }
     }
 
@@ -105,6 +103,8 @@ public:
     }
 
     bool is_asked() const noexcept { return vote_.is == vote::state::asked; }
+    /// True if it has not voted yet, but has answered an earlier command `since` then.
+    bool is_only_slow(time_point since) { return is_asked() && heard_at() >= since; }
     /// True if go_on() could not send the command yet, because the connection is still being made or checked, or is far behind.
     bool is_connecting() const noexcept { return vote_.is == vote::state::to_be_asked; }
     /// For how long earlier rounds have waited for the connection.
@@ -148,6 +148,14 @@ public:
     }
 
 private:
+    time_point heard_at() {
+        if constexpr (requires { conn_.heard_at(); }) {
+            return conn_.heard_at();
+        } else {
+            return time_point::min();
+        }
+    }
+
     bool awaits_sentinels() {
         if constexpr (requires { conn_.awaits_sentinels(); }) {
             return Clock::now() < sure_by_ && conn_.awaits_sentinels();
