@@ -523,6 +523,34 @@ TEST_F(HiredisConnection, GivesAFarAddressMoreTimeBeforeItTriesOneThatWasSilentE
     }
 }
 
+TEST_F(HiredisConnection, GivesAFarAddressMoreTimeBeforeEachOneThatWasUseless) {
+    const host_with_a_dead_address dead{server().port()};
+    const auto third = listen_at_second_address(server().port(), 100, 1);
+    const endpoint host{.host = test::host_with_four_addresses, .port = dead.name.port};
+    detail::connector to_host;
+    std::string why;
+    for (const auto& [expected, head_start] : {std::pair{1U, 0ms}, {3U, 100ms}, {1U, 0ms}, {3U, 500ms}}) {
+        const auto begun = lease_clock::now();
+        ASSERT_EQ(to_host.go_on(host, begun + plenty, why), stream::progress::connected);
+        EXPECT_GE(lease_clock::now() - begun, head_start);
+        EXPECT_EQ(number_of_peer(to_host.take()), expected);
+        to_host.move_on();
+    }
+}
+
+TEST_F(HiredisConnection, DoesNotBlameTheAddressForCredentialsThatAreMissing) {
+    const auto second = listen_at_second_address(server().port(), 100);
+    int calls = 0;
+    const auto fails = [&]() -> credentials { throw std::runtime_error{"call " + std::to_string(++calls)}; };
+    hiredis_connection conn{std::string{"redis://"} + test::host_with_ordered_addresses + ':' +
+                                std::to_string(server().port()),
+                            {.connect_timeout = plenty, .credentials = fails}};
+    std::error_code ec;
+    conn.execute(std::array<std::string_view, 1>{"PING"}, lease_clock::now() + plenty, ec);
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_EQ(conn.last_error(), "no credentials: call 1");
+}
+
 TEST_F(HiredisConnection, FullUnixQueueEndsAtTheTimeOutToo) {
     const test::temp_dir dir;
     const auto path = (dir.path() / "s").string();

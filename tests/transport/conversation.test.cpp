@@ -126,6 +126,29 @@ TEST_F(Conversation, a_command_waits_for_each_address_of_a_host_that_ends_connec
     }
 }
 
+TEST_F(Conversation, a_release_is_not_left_with_an_address_that_ends_the_connection) {
+    for (const bool wants_the_reply : {false, true}) {
+        start_over();
+        there.other_addresses = 1;
+        there.answer = [](const argv&) { return ":1\r\n"; };
+        there.is_silent = there.is_closing = true;
+        there.delay = 30ms;
+        there.while_receiving = [&] { there.while_connecting = [&] { there.is_silent = there.is_closing = false; }; };
+        const auto asked = ask_to_release();
+        EXPECT_TRUE(wants_the_reply ? wait(asked) : with->wait_until_sent(*asked, bell, in(5s)));
+        EXPECT_TRUE(with->is_open());
+        EXPECT_EQ(there.heard, (std::vector<argv>(2, {"DEL", "a"})));
+    }
+}
+
+TEST_F(Conversation, releases_together_wait_a_tenth_of_a_second_for_the_answer_to_the_login) {
+    there.is_silent = true;
+    for (const auto expected : {100ms, 0ms}) {
+        const auto asked = ask_to_release();
+        EXPECT_EQ(time_taken_by([&] { EXPECT_TRUE(with->wait_until_sent(*asked, bell, in(5s))); }), expected);
+    }
+}
+
 TEST_F(Conversation, the_next_address_gets_the_whole_time_to_connect) {
     there.other_addresses = 1;
     there.is_silent = there.is_closing = true;
@@ -688,6 +711,7 @@ TEST_F(Conversation, a_release_waits_for_two_connect_timeouts_at_most_even_if_tl
 }
 
 TEST_F(Conversation, a_release_is_not_sent_over_an_unfinished_login_that_the_server_has_closed_since) {
+    there.answer = [](const argv&) { return ":1\r\n"; };
     there.is_silent = true;
     ASSERT_EQ(with->ready(in(0s)), readiness::later);
     waiting_clock::time += 1min;

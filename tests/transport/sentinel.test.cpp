@@ -424,6 +424,16 @@ TEST_P(DistantSentinels, a_watchdog_brings_a_refused_release_to_the_next_master)
     EXPECT_TRUE(at[new_master].has_heard({"RELEASE"}));
 }
 
+TEST_P(DistantSentinels, other_sentinels_are_asked_if_the_master_answers_nothing_but_the_login) {
+    name(old_master, 1, sentinels);
+    connect();
+    name(new_master, 2, sentinels.subspan(1));
+    at[old_master].answer = [usual = at[old_master].answer](const resp::argv& words) {
+        return words[0] == "ROLE" ? usual(words) : "";
+    };
+    EXPECT_LT(time_to_reach(new_master), 4000);
+}
+
 TEST_P(DistantSentinels, a_quorum_that_goes_on_without_a_refusing_master_finds_the_next_one) {
     connect();
     at[old_master].answer = [](const resp::argv&) { return "-NOREPLICAS not enough good replicas\r\n"; };

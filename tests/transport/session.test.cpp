@@ -319,6 +319,15 @@ TEST_F(SessionWithSentinels, searches_once_for_each_attempt_and_says_if_the_last
     EXPECT_EQ(was_wrong, (std::vector{false, true}));
 }
 
+TEST_F(SessionWithSentinels, a_missing_right_to_ask_for_the_role_is_a_refusal) {
+    connect(to);
+    login(to);
+    const auto refusal = reply::error("NOPERM this user has no permissions to run the 'role' command");
+    EXPECT_EQ(hear(to, refusal), refusal);
+    connect(to);
+    EXPECT_EQ(was_wrong, (std::vector{false, true})) << "the real master may have other rules";
+}
+
 TEST_F(SessionWithSentinels, a_refused_search_has_no_effect_on_the_next) {
     for (const bool refuse : {true, false}) {
         they_refuse = refuse;
@@ -330,9 +339,9 @@ TEST_F(SessionWithSentinels, a_refused_search_has_no_effect_on_the_next) {
 
 TEST_F(SessionWithSentinels, does_not_use_a_server_that_does_not_say_its_role) {
     login(to);
-    EXPECT_FALSE(hear(to, reply::error("NOPERM no")));
+    EXPECT_FALSE(hear(to, reply::error("BUSY no")));
     EXPECT_EQ(ec, errc::unreachable);
-    EXPECT_EQ(why, "127.0.0.1:6379: NOPERM no");
+    EXPECT_EQ(why, "127.0.0.1:6379: BUSY no");
 }
 
 TEST(SessionRefusal, does_not_show_a_password_by_hiding_it_in_the_usual_text) {

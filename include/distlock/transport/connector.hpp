@@ -104,19 +104,29 @@ private:
 
     /// When the next address is to be tried. Precondition: there is one.
     time_point next_due() const noexcept {
-        const bool is_held_back = was_last_useless_ && next_ + 1 == addresses_.size() && is_waiting();
+        const bool is_held_back = is_waiting() && is_useless(addresses_[next_]);
         return is_held_back ? attempts_.back().begun_at + head_start_on_useless : next_at_;
+    }
+    bool is_useless(const socket_address& address) const noexcept {
+        return std::any_of(useless_.begin(), useless_.end(),
+                           [&](const auto& each) { return compare(each, address) == 0; });
+    }
+    static int compare(const socket_address& a, const socket_address& b) noexcept {
+        return std::memcmp(a.get(), b.get(), std::min(a.size, b.size));
     }
 
     bool find_addresses(const endpoint& to, time_point until, std::string& why) {
         next_ = 0;
         next_at_ = {};
+        if (!was_last_useless_) {
+            useless_.clear();
+        } else if (!is_useless(*begins_behind_)) {
+            useless_.push_back(*begins_behind_);
+        }
         if (to.path.empty()) {
             addresses_ = lookup_.find(to, until, why);
             if (begins_behind_) { // a name server may change their order each time
-                const auto is_before = [](const socket_address& a, const socket_address& b) {
-                    return std::memcmp(a.get(), b.get(), std::min(a.size, b.size)) < 0;
-                };
+                const auto is_before = [](const auto& a, const auto& b) { return compare(a, b) < 0; };
                 const auto comes_first = [&](const socket_address& a, const socket_address& b) {
                     const bool is_behind = is_before(*begins_behind_, a);
                     return is_behind == is_before(*begins_behind_, b) ? is_before(a, b) : is_behind;
@@ -225,9 +235,10 @@ private:
     lookup lookup_;
     std::vector<socket_address> addresses_;
     std::optional<socket_address> begins_behind_;
-    socket_address current_;        // the one that move_on() leaves behind
-    bool was_last_useless_ = false; // the address that comes last now has just connected in vain
-    std::size_t next_ = 0;          // how many have been tried
+    socket_address current_;              // the one that move_on() leaves behind
+    bool was_last_useless_ = false;       // the address that comes last now has just connected in vain
+    std::vector<socket_address> useless_; // all that have done so in a row
+    std::size_t next_ = 0;                // how many have been tried
     std::size_t passed_over_ = 0;
     time_point next_at_{};
     std::vector<attempt> attempts_;
