@@ -38,7 +38,8 @@ struct openssl {
     std::string ca_file{};          ///< authorities to trust; if this and ca_directory are empty: those of the system
     std::string ca_directory{};     ///< the same, as a directory prepared by `openssl rehash`
     std::string certificate_file{}; ///< our own certificate and its chain, for servers that ask for one
-    std::string key_file{};         ///< its private key, not encrypted; empty: it is in certificate_file
+    std::string
+        key_file{}; ///< its private key, not encrypted; empty: it is in certificate_file, which is then read twice
     /// The name or address that the certificate must have; empty: the host that we connect to. It applies to every node of a cluster.
     std::string server_name{};
 
@@ -107,7 +108,7 @@ private:
         if (!key.empty()) {
             require(SSL_CTX_use_certificate_chain_file(context, certificate_file.c_str()) == 1, certificate_file);
             require(SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) == 1,
-                    "the private key in " + key);
+                    "the private key in " + key + " (it has to be there, and not encrypted)");
             // That has only compared the key with a certificate of the same type, such as RSA.
             require(SSL_CTX_check_private_key(context) == 1, "the private key in " + key + " is not the certificate's");
         }

@@ -193,6 +193,8 @@ TEST_F(OpenSsl, FilesThatAreOfNoUseAreRefusedAtOnce) {
     std::filesystem::create_directory(with_colon);
     EXPECT_NE(refused({.ca_directory = with_colon.string()}).find("colon"), std::string::npos);
     EXPECT_EQ(refused({.key_file = "key.pem"}).find("TLS: a key_file needs a certificate_file"), 0U);
+    EXPECT_NE(refused({.certificate_file = trusted().ca_file(), .key_file = "/dev/null"}).find("has to be there"),
+              std::string::npos);
     authority other;
     const auto message =
         refused({.certificate_file = trusted().issue("IP:127.0.0.1"), .key_file = other.issue("IP:127.0.0.1")});
