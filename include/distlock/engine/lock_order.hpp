@@ -54,7 +54,7 @@ public:
         if (!has(wanted_, key) || now >= until_ || stop_.stop_requested()) {
             return duration::zero();
         }
-        const bool is_in_order =
+        const bool is_in_order = // (std::ranges would take longer to compile, in every file)
             std::all_of(taken_.begin(), taken_.end(), [key](const std::string& each) { return each < key; });
         // Threads that all wait against the order must not give up at the same time, round after round. The clock is random enough for that.
         const auto random = now.time_since_epoch() / std::chrono::microseconds{1};
