@@ -155,6 +155,18 @@ TEST_F(Ballot, is_more_patient_if_most_masters_miss_a_round_while_they_answer_ea
     }
 }
 
+TEST_F(Ballot, does_not_take_a_master_that_refuses_for_a_slow_one) {
+    std::array<busy_master, 3> all;
+    all[0].answers(ok);
+    all[1].answers(reply::error("NOPERM no"));
+    all[2].answers_until = manual_clock::start() - 1ms;
+    const auto shared = waiting(patience);
+    detail::ballot<busy_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, shared};
+    over.ask(acquire, manual_clock::now() + 10s, ec);
+    EXPECT_EQ(manual_clock::elapsed(), patience);
+    EXPECT_EQ(shared->at(manual_clock::now()), patience);
+}
+
 TEST_F(Ballot, is_more_patient_if_the_answers_to_a_missed_round_have_come_before_the_next) {
     for (const bool is_answered_between : {false, true}) {
         manual_clock::reset();

@@ -117,6 +117,31 @@ TEST_F(BareLease, a_release_is_left_to_the_connection_first_and_only_repeated_if
     redis.expect(del("t")).answers(yes());
 }
 
+// adopt() relies on this: such a release would end the new hold unnoticed.
+TEST_F(BareLease, knows_which_releases_may_be_on_their_way) {
+    const auto& releases = lease->releases();
+    grant(*lease, "unlocked");
+    EXPECT_FALSE(releases.has_sent("unlocked"));
+    redis.expect(del("unlocked")).answers(yes());
+    lease->unlock();
+    EXPECT_TRUE(releases.has_sent("unlocked"));
+    lease->release(ec);
+
+    for (const std::string name : {"tried", "left"}) {
+        lease->owe_leftovers();
+        lease->token() = name;
+        lease->owe_token(manual_clock::now());
+        EXPECT_FALSE(releases.has_sent(name));
+        redis.expect(del(name)).fails(errc::unknown_outcome);
+        if (name == "tried") {
+            EXPECT_FALSE(lease->pay_debts(lease->io_deadline()));
+        } else {
+            lease->entrust_debts();
+        }
+        EXPECT_TRUE(releases.has_sent(name));
+    }
+}
+
 TEST_F(BareLease, an_unlock_that_waits_for_its_reply_is_told_at_once_and_once) {
     lease_over<scripted_connection> waiting{blocking, "k", {.observe = &owner}};
     grant(waiting);

@@ -141,6 +141,48 @@ TEST_F(Conversation, a_release_is_not_left_with_an_address_that_ends_the_connect
     }
 }
 
+TEST_F(Conversation, a_release_waits_for_as_long_as_the_next_address_takes_to_connect) {
+    there.other_addresses = 1;
+    there.is_silent = there.is_closing = true;
+    there.while_receiving = [&] { there.connecting = stream::progress::pending; };
+    EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*ask_to_release(), bell, in(700ms)); }), 700ms);
+}
+
+TEST_F(Conversation, a_release_leaves_the_login_to_a_thread_that_leads) {
+    there.is_silent = true;
+    ASSERT_EQ(with->ready(in(0s)), readiness::later);
+    ASSERT_NE(with->take_lead(nullptr, bell), nullptr);
+    const auto receives = there.receives;
+    EXPECT_EQ(time_to_send(ask_to_release()), 0s);
+    EXPECT_EQ(there.receives, receives);
+    with->give_lead_back(nullptr, true);
+}
+
+TEST_F(Conversation, goes_on_with_another_address_only_if_a_login_was_ended) {
+    there.other_addresses = 2;
+    there.answer = [&](const argv&) {
+        there.is_closing = true;
+        return "";
+    };
+    expect_failure(ask({"PING"}), errc::unknown_outcome, "the server closed the connection");
+    EXPECT_EQ(with->take_lead(nullptr, bell), nullptr) << "it is not connecting";
+    with->give_lead_back(nullptr, false);
+
+    start_over();
+    there.other_addresses = 2;
+    there.client_answers["INFO"] = "+nonsense\r\n";
+    ASSERT_TRUE(wait(ask({"PING"})));
+    with->finish(in(1s));
+    EXPECT_EQ(with->take_lead(nullptr, bell), nullptr);
+    with->give_lead_back(nullptr, false);
+}
+
+TEST_F(Conversation, is_unresponsive_if_it_cannot_connect) {
+    there.connecting = stream::progress::failed;
+    expect_failure(ask({"PING"}), errc::unreachable, "refused");
+    EXPECT_TRUE(with->is_unresponsive());
+}
+
 TEST_F(Conversation, releases_together_wait_a_tenth_of_a_second_for_the_answer_to_the_login) {
     there.is_silent = true;
     for (const auto expected : {100ms, 0ms}) {

@@ -43,6 +43,19 @@ protected:
         return made;
     }
     handle release() { return ask({"EVAL", "text", "1", "k"}, true); }
+    handle attempt() {
+        auto made = ask({"SET", "k", "token"});
+        made->takes_a_lock = true;
+        return made;
+    }
+    /// Sends this many commands, and gives each one up.
+    void abandon(int count, bool are_attempts = true) {
+        for (int i = 0; i < count; ++i) {
+            const auto asked = are_attempts ? attempt() : ask({"PING"});
+            ASSERT_NE(send(), "") << i;
+            all.note_abandoned(*asked);
+        }
+    }
     /// Sends everything that is queued, but at most `most` octets. Returns what was sent.
     std::string send(std::size_t most = std::string::npos) {
         const std::string gone{all.next_octets(1, false, {}).substr(0, most)};
@@ -87,11 +100,54 @@ TEST_F(QuestionQueue, answers_belong_to_the_oldest_question) {
 }
 
 TEST_F(QuestionQueue, an_undo_that_is_still_being_sent_does_not_count_among_the_needless_octets) {
-    ask({"SET", "k", "token"})->takes_a_lock = true;
-    const auto attempt = send().size();
+    attempt();
+    const auto size = send().size();
     release();
     send(0);
-    EXPECT_EQ(all.needless_octets(), attempt) << "the system would never have so many to discard";
+    EXPECT_EQ(all.needless_octets(), size) << "the system would never have so many to discard";
+}
+
+TEST_F(QuestionQueue, after_a_hundred_abandoned_attempts_the_next_waits_until_all_are_answered) {
+    for (int round = 0; round < 2; ++round) {
+        abandon(100, false);
+        abandon(50);
+        hear(reply::status("PONG"));
+        abandon(50);
+        const auto next = attempt();
+        while (all.oldest() != nullptr) {
+            EXPECT_EQ(send(), "");
+            hear(reply::nil());
+        }
+        EXPECT_EQ(answer_all(reply::nil()), 1);
+    }
+}
+
+TEST_F(QuestionQueue, attempts_that_are_held_back_end_with_the_connection_and_other_commands_do_not) {
+    abandon(100);
+    const auto held_back = attempt();
+    const auto behind_it = ask({"PING"});
+    break_stream();
+    EXPECT_EQ(held_back->ec, errc::unreachable);
+    EXPECT_FALSE(behind_it->is_settled());
+    attempt();
+    EXPECT_EQ(answer_all(reply::nil()), 2) << "the next connection is not behind";
+}
+
+TEST_F(QuestionQueue, a_large_release_waits_for_the_login_once_it_has_ended_a_connection) {
+    ask({"EVAL", "text", "1", std::string(70'000, 'k')}, true);
+    send();
+    break_stream();
+    EXPECT_EQ(all.next_octets(2, true, {}).size(), 0U);
+}
+
+TEST_F(QuestionQueue, a_refused_release_goes_out_again_when_another_one_is_carried_out) {
+    release();
+    const auto octets = send();
+    hear(reply::error("NOREPLICAS Not enough good replicas to write."));
+    ask({"DEL", "other"}, true);
+    send();
+    hear(reply::integer(1));
+    EXPECT_EQ(send(), octets);
 }
 
 TEST_F(QuestionQueue, a_large_release_is_given_up_if_it_ends_one_connection_after_another) {
@@ -471,7 +527,11 @@ TEST_F(QuestionQueue, a_question_that_is_used_again_keeps_nothing_of_its_last_co
     send();
     hear(reply::integer(1));
     ASSERT_TRUE(asked->is_free());
+    asked->is_wanted = false;
+    asked->cuts = 2;
     asked->write(std::array<std::string_view, 1>{"PING"}, 1s);
+    EXPECT_TRUE(asked->is_wanted);
+    EXPECT_EQ(asked->cuts, 0U);
     EXPECT_FALSE(asked->is_release);
     EXPECT_FALSE(asked->is_sent());
     EXPECT_FALSE(asked->is_settled());

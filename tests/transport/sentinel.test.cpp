@@ -434,6 +434,17 @@ TEST_P(DistantSentinels, other_sentinels_are_asked_if_the_master_answers_nothing
     EXPECT_LT(time_to_reach(new_master), 4000);
 }
 
+TEST_P(DistantSentinels, a_connection_that_has_worked_and_dies_casts_no_doubt_on_the_sentinel) {
+    connect();
+    for (auto& each : sentinels.subspan(1)) { // asking them first would take time
+        each.is_silent = true;
+    }
+    const auto usual = std::exchange(at[old_master].answer, [](const resp::argv&) { return ""; });
+    EXPECT_EQ(who_answers(), 0U);
+    at[old_master].answer = usual;
+    EXPECT_LE(time_to_reach(old_master), 4 * round_trip.count());
+}
+
 TEST_P(DistantSentinels, a_quorum_that_goes_on_without_a_refusing_master_finds_the_next_one) {
     connect();
     at[old_master].answer = [](const resp::argv&) { return "-NOREPLICAS not enough good replicas\r\n"; };
