@@ -113,7 +113,7 @@ TEST_F(QuestionQueue, after_a_hundred_abandoned_attempts_the_next_waits_until_al
         abandon(50);
         hear(reply::status("PONG"));
         abandon(50);
-        const auto next = attempt();
+        attempt();
         while (all.oldest() != nullptr) {
             EXPECT_EQ(send(), "");
             hear(reply::nil());
