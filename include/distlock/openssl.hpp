@@ -38,8 +38,8 @@ struct openssl {
     std::string ca_file{};          ///< authorities to trust; if this and ca_directory are empty: those of the system
     std::string ca_directory{};     ///< the same, as a directory prepared by `openssl rehash`
     std::string certificate_file{}; ///< our own certificate and its chain, for servers that ask for one
-    std::string
-        key_file{}; ///< its private key, not encrypted; empty: it is in certificate_file, which is then read twice
+    /// Its private key, not encrypted; empty: it is in certificate_file, which is then read twice.
+    std::string key_file{};
     /// The name or address that the certificate must have; empty: the host that we connect to. It applies to every node of a cluster.
     std::string server_name{};
 

@@ -103,7 +103,7 @@ public:
     }
 
     bool is_asked() const noexcept { return vote_.is == vote::state::asked; }
-    /// True if it has not voted yet, but has answered an earlier command `since` then.
+    /// True if it has not voted yet, but has answered a login or an earlier command `since` then.
     bool is_only_slow(time_point since) { return is_asked() && heard_at() >= since; }
     /// True if go_on() could not send the command yet, because the connection is still being made or checked, or is far behind.
     bool is_connecting() const noexcept { return vote_.is == vote::state::to_be_asked; }
