@@ -250,6 +250,20 @@ TEST_P(DistantSentinels, a_planned_failover_is_noticed) {
     EXPECT_LE(time_to_reach(new_master), 500 + 3 * GetParam());
 }
 
+TEST_P(DistantSentinels, the_same_master_is_connected_to_again_only_after_a_failover_and_back) {
+    const auto logins_after_three_seconds = [&] {
+        for (const auto end = waiting_clock::now() + 3s; waiting_clock::now() < end; waiting_clock::time += 100ms) {
+            EXPECT_EQ(who_answers(), old_master) << lock.last_error();
+        }
+        return std::ranges::count(at[old_master].heard, resp::argv{"ROLE"});
+    };
+    name(old_master, 1, sentinels);
+    connect();
+    EXPECT_EQ(logins_after_three_seconds(), 1);
+    name(old_master, 3, sentinels);
+    EXPECT_EQ(logins_after_three_seconds(), 2);
+}
+
 TEST_P(DistantSentinels, a_planned_failover_is_noticed_while_the_first_one_hangs) {
     connect();
     sentinels[0].is_silent = true;
