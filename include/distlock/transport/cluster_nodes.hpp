@@ -127,12 +127,16 @@ public:
         map_search<Clock> search;
         {
             const std::lock_guard guard{monitor_};
+            if (masters_[slot] == nullptr) {
+                wait_for_other_search(deadline, stop);
+            }
             before = masters_[slot];
             if (!std::exchange(is_stale_, false) && before != nullptr) {
                 return before;
             }
             sources = sources_;
             std::swap(search, unfinished_);
+            search_ends_at_ = deadline;
         }
         auto found = search.run(
             sources, before != nullptr ? std::min(deadline, Clock::now() + longest_search_) : deadline, stop);
@@ -141,6 +145,8 @@ public:
         }
         const std::lock_guard guard{monitor_};
         std::swap(search, unfinished_);
+        search_ends_at_ = {};
+        monitor_.notify_all();
         if (found.ranges.empty()) {
             is_stale_ = is_stale_ || !found.refusal; // with a wrong password, each search would only delay the error
             why = "cannot get the slot map: " + found.why;
@@ -242,6 +248,16 @@ private:
         typename borrower<Clock>::handle asked{};
     };
 
+    /// A map can take megabytes, so a hundred threads that have none must not fetch one each. The caller holds the monitor.
+    void wait_for_other_search(time_point deadline, const std::stop_token& stop) {
+        constexpr std::chrono::milliseconds moment{50}; // between looks at `stop`
+        const auto theirs = search_ends_at_;
+        const auto until = std::min(deadline, theirs);
+        while (search_ends_at_ == theirs && Clock::now() < until && !stop.stop_requested()) {
+            monitor_.wait_until(std::min(until, Clock::now() + moment));
+        }
+    }
+
     /// The caller holds the monitor.
     const node& find_or_add(const node_address& where) {
         auto& found = all_[where.text()];
@@ -296,6 +312,7 @@ private:
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     bool is_stale_ = true;
     map_search<Clock> unfinished_;
+    time_point search_ends_at_{}; // at the latest, if one is going on
     std::list<release> releases_;
     std::map<const node*, time_point> silent_at_; // see is_silent_at()
     time_point rests_until_{};                    // see see_to_releases()
