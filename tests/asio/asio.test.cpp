@@ -26,6 +26,7 @@ namespace asio = boost::asio;
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <array>
 #include <atomic>
 #include <chrono>
@@ -250,6 +251,19 @@ TEST_F(asio_test, HandlerThatMayRunAnywhereRunsOnTheLoop) {
     lock.unlock();
     run();
     expect_no_keys();
+}
+
+TEST_F(asio_test, HandlersOnAStrandRunInOrderOnSeveralThreads) {
+    asio_lock lock{redis, "k"};
+    const auto strand = asio::make_strand(io);
+    constexpr int count = 5000;
+    std::vector<int> order;
+    for (int i = 0; i < count; ++i) { // without a lease, each ends at once
+        lock.async_lost(asio::bind_executor(strand, [&order, i](std::error_code, loss_reason) { order.push_back(i); }));
+    }
+    run(4);
+    EXPECT_EQ(std::ssize(order), count);
+    EXPECT_TRUE(std::ranges::is_sorted(order));
 }
 
 // The sanitizers report it if the loop's thread still has a copy of the strand.
@@ -1069,6 +1083,21 @@ TEST_F(asio_test, ForkedChildLeavesItsParentsTimersAlone) {
     }
     EXPECT_TRUE(has_rung);
     server().resume();
+}
+
+TEST_F(asio_test, RefusedCallOfAForkedChildLeavesItsParentsTimersAlone) {
+    asio_lock lock{redis, "k"};
+    bool has_rung = false;
+    asio::steady_timer timer{io, 1ms};
+    timer.async_wait([&](const detail::net_error&) { has_rung = true; });
+    EXPECT_EQ(0, test::in_a_fork([&] {
+                  timer.cancel();
+                  lock.async_lock(callback{[](std::error_code) {}});
+                  return 0;
+              }));
+    while (!has_rung && io.run_one_for(10s) > 0) {
+    }
+    EXPECT_TRUE(has_rung);
 }
 
 TEST_F(asio_test, LeavesNothingToWaitForInAForkedChild) {

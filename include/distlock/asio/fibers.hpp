@@ -27,8 +27,6 @@ class fibers : public std::enable_shared_from_this<fibers> {
 public:
     static std::shared_ptr<fibers> on(const net::any_io_executor& where) {
         auto made = std::make_shared<fibers>(where);
-        // After a fork, older services are told first (service_registry.ipp). The child's timers have to be its own before abandon() uses them.
-        const net::steady_timer older{where};
         net::use_service<last_word>(net::query(where, net::execution::context)).add(made);
         return made;
     }

@@ -12,6 +12,7 @@
 #include <optional>
 #include <stop_token>
 #include <system_error>
+#include <type_traits>
 #include <utility>
 
 namespace distlock::detail {
@@ -125,11 +126,24 @@ public:
     }
 
 private:
-    /// A cancelled timer brings the handler to its executor, so that it runs wherever Asio would run it. With post(), use_future would start Asio's
-    /// system threads, and the handler could end its context while this thread still has a copy of the executor.
+    static constexpr bool is_standard = net::execution::is_executor<executor>::value;
+    /// Whether handlers can be queued on their own executor, which keeps them in order. That of use_future would start Asio's system threads, which a
+    /// forked child lacks, and that of any_completion_handler takes no post().
+    static constexpr bool has_queue = !is_standard || (std::is_constructible_v<net::any_io_executor, executor> &&
+                                                       !std::is_same_v<executor, net::system_executor>);
+
+    /// Returns what keeps the handler's context running until this thread has no copy of its executor left. A work guard lets go too early for that.
+    auto keep_running() const {
+        if constexpr (is_standard) {
+            return net::prefer(work_->get_executor(), net::execution::outstanding_work.tracked);
+        } else {
+            return *work_;
+        }
+    }
+
     void tell(std::error_code ec, typename operation<Results...>::before_handler before, Results... results) override {
-        std::optional<net::steady_timer> carrier; // destroyed last
-        const auto work = std::move(*work_);
+        [[maybe_unused]] const auto running = keep_running();
+        const auto where = work_->get_executor();
         auto handler = std::move(*handler_);
         work_.reset();
         handler_.reset();
@@ -137,7 +151,7 @@ private:
             return; // like Asio, only destroy the handler
         }
         auto deliver = [ec, results..., result = this->delivery_, before = std::move(before),
-                        handler = std::move(handler)](const net_error& /*aborted*/) mutable {
+                        handler = std::move(handler)]() mutable {
             result->is_made = true;
             const bool is_kept = !before || std::exchange(before, nullptr)(result->is_unwanted);
             if (!is_kept || ec == errc::cancelled) {
@@ -146,8 +160,11 @@ private:
                 std::move(handler)(ec ? net_error{ec} : net_error{}, results...); // Boost wraps even an empty code
             }
         };
-        carrier.emplace(this->on_->executor(), net::steady_timer::time_point::max());
-        carrier->async_wait(net::bind_executor(work.get_executor(), std::move(deliver)));
+        if constexpr (has_queue) {
+            net::post(where, std::move(deliver));
+        } else {
+            net::post(this->on_->executor(), net::bind_executor(where, std::move(deliver)));
+        }
     }
 
     std::optional<net::executor_work_guard<executor>> work_;
