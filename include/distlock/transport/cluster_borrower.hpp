@@ -210,7 +210,7 @@ private:
     bool reaches_successor(std::span<const std::string_view> release, time_point until) {
         const auto* const silent = last_;
         if (silent == nullptr || Clock::now() >= until ||
-            here().master_of(last_slot_, until, obeyed(), reason_, refusal_) == silent) {
+            here().master_of(last_slot_, until, obeyed(), reason_, refusal_, true) == silent) {
             return false;
         }
         std::error_code ec;
@@ -342,7 +342,7 @@ private:
                 ec ? ec == errc::unreachable && now - begun < here().longest_search() && !stop.stop_requested()
                    : may_be_replaced(answer, *to);
             const auto* const other =
-                i == 0 && may_be_gone ? here().master_of(*slot, deadline, stop, reason_, refusal_) : nullptr;
+                i == 0 && may_be_gone ? here().master_of(*slot, deadline, stop, reason_, refusal_, true) : nullptr;
             if (other == nullptr || other == to) {
                 return ec ? reply{} : std::move(answer);
             }

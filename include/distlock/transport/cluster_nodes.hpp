@@ -119,27 +119,32 @@ public:
     }
     /// Returns the slot's master. Asks for the slot map first if it may be wrong; if no node answers, the old one stays. Returns nullptr if no
     /// node serves the slot, and sets `why`. If a node refused to give the map for good, as for a wrong password, `refusal` is its reply.
+    ///
+    /// A map can take megabytes, so one thread searches for all. The others go by the old map, unless its master `has_failed` them.
     const node* master_of(std::uint16_t slot, time_point deadline, const std::stop_token& stop, std::string& why,
-                          std::optional<reply>& refusal) {
+                          std::optional<reply>& refusal, bool has_failed = false) {
         refusal.reset();
         std::vector<const node*> sources;
         const node* before = nullptr;
         map_search<Clock> search;
         {
             const std::lock_guard guard{monitor_};
-            if (masters_[slot] == nullptr) {
+            if (masters_[slot] != nullptr) {
+                deadline = std::min(deadline, Clock::now() + longest_search_);
+            }
+            if (has_failed || masters_[slot] == nullptr) {
                 wait_for_other_search(deadline, stop);
             }
             before = masters_[slot];
-            if (!std::exchange(is_stale_, false) && before != nullptr) {
+            if (before != nullptr && (!is_stale_ || Clock::now() < search_ends_at_)) {
                 return before;
             }
+            is_stale_ = false;
             sources = sources_;
             std::swap(search, unfinished_);
             search_ends_at_ = deadline;
         }
-        auto found = search.run(
-            sources, before != nullptr ? std::min(deadline, Clock::now() + longest_search_) : deadline, stop);
+        auto found = search.run(sources, deadline, stop);
         for (const auto* const each : found.in_vain) {
             ask_last(*each);
         }
@@ -248,7 +253,7 @@ private:
         typename borrower<Clock>::handle asked{};
     };
 
-    /// A map can take megabytes, so a hundred threads that have none must not fetch one each. The caller holds the monitor.
+    /// The caller holds the monitor.
     void wait_for_other_search(time_point deadline, const std::stop_token& stop) {
         constexpr std::chrono::milliseconds moment{50}; // between looks at `stop`
         const auto theirs = search_ends_at_;
