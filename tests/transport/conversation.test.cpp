@@ -109,6 +109,15 @@ TEST_F(Conversation, avoids_an_address_that_answers_nothing_but_the_login) {
     EXPECT_EQ(there.avoided_addresses, 1) << "it was not asked";
 }
 
+// Releases go out together with the login, so their replies come with its reply.
+TEST_F(Conversation, avoids_an_address_that_answers_nothing_but_the_login_and_the_releases_behind_it) {
+    there.answer = [](const argv& words) { return words[0] == "DEL" ? ":1\r\n" : ""; };
+    const auto release = ask_to_release();
+    expect_failure(ask({"PING"}), errc::unknown_outcome, "no reply in time");
+    EXPECT_EQ(release->answer, reply::integer(1));
+    EXPECT_EQ(there.avoided_addresses, 1);
+}
+
 TEST_F(Conversation, a_command_waits_for_each_address_of_a_host_that_ends_connections_at_once) {
     const std::initializer_list<std::function<void()>> ways{
         [&] { there.connecting = stream::progress::failed; }, // as in a TLS handshake
@@ -972,6 +981,22 @@ TEST_F(Conversation, has_its_last_connection_closed_as_soon_as_a_busy_server_all
     EXPECT_TRUE(with->finish(in(1s)));
     EXPECT_EQ(there.client_commands["KILL"], refused + 1);
     EXPECT_EQ(there.streams, 2);
+}
+
+// Without its ID, the connection could not be closed on the server, and an attempt on it could arrive after its undo.
+TEST_F(Conversation, logs_in_again_after_a_busy_server_although_a_release_is_under_way) {
+    there.client_answers["INFO"] = "-BUSY Redis is busy running a script\r\n";
+    open();
+    there.client_answers.clear();
+    waiting_clock::time += 1s;
+    there.delay = 20ms;
+    const auto release = ask_to_release();
+    const auto attempt = ask({"SET", "k"});
+    ASSERT_TRUE(wait(attempt));
+    EXPECT_EQ(release->answer, reply::status("OK"));
+    EXPECT_EQ(attempt->answer, reply::status("OK"));
+    EXPECT_EQ(attempt->stream, 2U);
+    EXPECT_TRUE(with->self().is_known());
 }
 
 // ---- sending and receiving
