@@ -6,6 +6,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/cluster.hpp"
 #include "distlock/connection.hpp"
+#include "distlock/detail/kept_errno.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/per_process.hpp"
 #include "distlock/endpoint.hpp"
@@ -373,6 +374,7 @@ distlock_mutex* distlock_make(const distlock_server* server, const char* key, st
     });
 }
 void distlock_free(distlock_mutex* mutex) noexcept {
+    const detail::kept_errno callers;
     const not_cancelled here;
     if (mutex != told_of_loss) { // else on_loss has called exit(), which destroys globals. This one is still in use
         delete mutex;

@@ -10,6 +10,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <cerrno>
 #include <chrono>
 #include <mutex>
 #include <stop_token>
@@ -63,6 +64,32 @@ TEST_F(ProcessLockServer, excludes_the_threads_of_other_processes_and_gives_them
         }
     }
     EXPECT_EQ(counter, 2 * threads * rounds);
+}
+
+// A guard unlocks between `return ::open(...)` and the caller's look at errno.
+TEST_F(ProcessLockServer, unlocking_and_destroying_a_lock_leave_errno_alone) {
+    hiredis_connection redis{server().url_unix()};
+    const auto work = [](auto& lock) {
+        lock.lock();
+        const auto idle_at = lease_clock::now() + 2ms; // an idle connection is read before it is used: EAGAIN
+        EXPECT_TRUE(eventually([&] { return lease_clock::now() > idle_at; }));
+        errno = ENOENT;
+    };
+    {
+        redis_lock lock{redis, "k"};
+        work(lock);
+        lock.unlock();
+        EXPECT_EQ(errno, ENOENT);
+        process_lock shared{lock};
+        work(shared);
+        shared.unlock();
+        EXPECT_EQ(errno, ENOENT);
+    }
+    {
+        redis_lock lock{redis, "k"};
+        work(lock);
+    }
+    EXPECT_EQ(errno, ENOENT);
 }
 
 TEST_F(ProcessLockServer, leaves_room_for_another_process_however_busy_its_own_threads_are) {
