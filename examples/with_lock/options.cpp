@@ -161,6 +161,11 @@ command_line parse(int argc, char** argv) {
         return refuse(bad.what());
     }
 
+    // Newer versions of CLI11 read [[aabb]] as [ab] (Option::_add_result), so two builds would lock different keys.
+    char** const escaped = std::find_if(argv + 1, dashes, [](std::string_view each) { return each.starts_with("[["); });
+    if (escaped != dashes && std::find(argv, dashes, chosen.key) == dashes) {
+        chosen.key = *escaped;
+    }
     // With the default server instead, each machine would have a lock of its own. CLI11 ignores an empty variable.
     if (url->empty() && std::getenv("DISTLOCK_URL") != nullptr) { // NOLINT(concurrency-mt-unsafe): there is one thread
         return refuse("DISTLOCK_URL is empty: set it to the server's URL");

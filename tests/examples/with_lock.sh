@@ -201,6 +201,8 @@ command)
     expect 'arguments' "$out" '<[a,b]><--><--help><><two words>'
     run "$with_lock" job -- sh -c 'echo $DISTLOCK_KEY $DISTLOCK_FENCE'
     [[ $out =~ ^job\ [0-9]{10,}$ ]] || fail "environment: $out"
+    run "$with_lock" '[[aabb]]' -- printenv DISTLOCK_KEY
+    expect 'key in brackets' "$out" '[[aabb]]'
     state() { "$@" sh -c 'ls /proc/self/fd; grep Sig[BIC] /proc/self/status'; }
     trap '' HUP # as nohup does
     run state env
