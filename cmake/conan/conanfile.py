@@ -55,5 +55,7 @@ class Distlock(ConanFile):
     def _component(self, name, *requires):
         component = self.cpp_info.components[name]
         component.set_property("cmake_target_name", "distlock::" + name)
+        component.bindirs = []
+        component.libdirs = []
         component.system_libs = ["pthread"]
         component.requires = list(requires)

@@ -108,7 +108,7 @@ private:
         if (!key.empty()) {
             require(SSL_CTX_use_certificate_chain_file(context, certificate_file.c_str()) == 1, certificate_file);
             require(SSL_CTX_use_PrivateKey_file(context, key.c_str(), SSL_FILETYPE_PEM) == 1,
-                    "the private key in " + key + " (it has to be there, and not encrypted)");
+                    "the private key in " + key + " (it has to be there, not encrypted, and the certificate's)");
             // That has only compared the key with a certificate of the same type, such as RSA.
             require(SSL_CTX_check_private_key(context) == 1, "the private key in " + key + " is not the certificate's");
         }
