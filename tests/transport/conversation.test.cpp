@@ -1181,10 +1181,18 @@ protected:
                 }
                 there.is_silent = true;
                 own = ask({"GET", "a"});
-                ask({"GET", "b"})->bell = bell;
+                sleep_for_reply(ask({"GET", "b"}));
                 waiting_clock::time += 10ms;
                 check(lead);
             }
+        }
+    }
+    /// Plays a thread that sleeps at `bell` until this command has its reply. A thread only does so while another one leads.
+    void sleep_for_reply(const talk::handle& asked) {
+        if (with->take_lead(asked.get(), bell) != nullptr) {
+            with->take_lead(asked.get(), bell);
+            with->give_lead_back(nullptr, true);
+            EXPECT_TRUE(has_rung());
         }
     }
     /// Returns true if `action` wakes the thread that sleeps at `bell`.
@@ -1239,7 +1247,7 @@ TEST_F(ConversationOfThreads, the_sender_also_sends_what_is_queued_meanwhile) {
 TEST_F(ConversationOfThreads, the_sender_closes_a_dropped_connection_and_wakes_a_thread_to_connect) {
     open();
     there.while_sending = [&] {
-        ask({"GET", "b"})->bell = bell;
+        sleep_for_reply(ask({"GET", "b"}));
         with->drop(talk::any_stream);
         EXPECT_FALSE(with->is_open());
         EXPECT_EQ(there.closes, 0);

@@ -260,8 +260,16 @@ public:
         }
     }
 
+    /// Called by a thread that is going to sleep at `bell` until its command is settled, or until wake_last().
+    void note_sleeper(question_type& its, std::shared_ptr<sleeper<Clock>> bell) noexcept {
+        its.bell = std::move(bell);
+        may_have_sleepers_ = true;
+    }
     /// Wakes one sleeping thread: the one with the newest command, because it has to wait longest.
-    void wake_last() const noexcept {
+    void wake_last() noexcept {
+        if (!may_have_sleepers_) { // or each command would search a backlog of thousands
+            return;
+        }
         for (const auto* const some : {&unsent_, &asked_}) {
             for (const auto* each = some->last(); each != nullptr; each = each->before) {
                 if (each->bell) {
@@ -270,6 +278,7 @@ public:
                 }
             }
         }
+        may_have_sleepers_ = false;
     }
 
 private:
@@ -409,6 +418,7 @@ private:
     std::vector<const protocol::script*> texts_under_way_; // of releases in asked_
     bool shares_texts_ = true;
     bool was_text_refused_ = false; // since the server last had answered everything
+    bool may_have_sleepers_ = false;
     bool keeps_releases_;
     chain<question_type> kept_; // carried out, but maybe unknown to the next master
     std::size_t kept_count_ = 0;
