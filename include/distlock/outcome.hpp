@@ -8,14 +8,15 @@ namespace distlock {
 /// The outcome of a release.
 enum class release_outcome : std::uint8_t {
     /// The key held our token and was deleted. This is also the result if the first try, within the lease, was not answered and the second one
-    /// finds the key gone, or finds another owner before our lease is over. (That is wrong if the server has lost the key, or somebody has deleted it.)
+    /// finds the key gone, or finds another owner before our lease is over. A refused try counts too, because the connection repeats it by itself.
+    /// (That is wrong if the server has lost the key, or somebody has deleted it, and the lock has not noticed.)
     released,
     /// The key was gone already: the lease had run out, or somebody deleted the key. Readers or holders of permits may have it by now.
     expired,
     /// The key holds another owner's token, and was left alone.
     taken,
     /// With an error code: the server has not answered. Call release() again, or let the ttl free the key. Without one: only the second try was
-    /// answered, and the lease had run out by then. The key is not ours any more, but nobody can tell whether the first try has freed it.
+    /// answered, and the lease was over by then. The key is not ours any more, but nobody can tell whether the first try has freed it.
     unknown,
 };
 

@@ -119,6 +119,14 @@ TEST_F(Release, after_a_lost_reply_another_owner_after_our_lease_means_nothing) 
     EXPECT_EQ(lock.release(ec), release_outcome::unknown);
 }
 
+TEST_F(Release, after_a_lost_reply_another_owner_means_nothing_if_the_lease_was_known_to_be_lost) {
+    redis.expect(extend_to("10000", same_as(token))).answers(taken());
+    ASSERT_FALSE(lock.extend());
+    redis.expect(del(same_as(token))).fails(errc::unknown_outcome);
+    redis.expect(del(same_as(token))).answers(taken());
+    EXPECT_EQ(lock.release(ec), release_outcome::unknown);
+}
+
 TEST_F(Release, unreachable_is_unknown_and_names_the_reason_and_can_be_repeated) {
     redis.expect(del(same_as(token))).fails(errc::unreachable);
     EXPECT_EQ(lock.release(ec), release_outcome::unknown);
