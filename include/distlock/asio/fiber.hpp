@@ -52,11 +52,13 @@ private:
         for (auto& me = *static_cast<fiber*>(self);; me.stack_.leave()) {
             me.job_();
             me.job_ = nullptr; // destroying the job may wait too
+            me.has_job_ = false;
         }
     }
 
     fibers& among_;
-    std::function<void()> job_; // empty if the fiber is idle
+    std::function<void()> job_;
+    bool has_job_ = false; // job_ does not say so: libc++ empties a function before it destroys its target
     bool sleeps_ = false;
     bool is_called_ = false;
     std::optional<fiber_alarm> alarm_;

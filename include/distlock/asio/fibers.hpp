@@ -168,7 +168,7 @@ private:
         auto* const before = std::exchange(fiber::running(), next);
         next->stack_.enter();
         fiber::running() = before;
-        if (!next->job_) {
+        if (!next->has_job_) {
             const std::lock_guard guard{mutex_};
             idle_.push_back(next);
         }
@@ -194,6 +194,7 @@ private:
         }
         idle_.pop_back();
         next->job_ = std::move(jobs_.front());
+        next->has_job_ = true;
         jobs_.pop_front();
         return next;
     }
@@ -228,7 +229,7 @@ private:
         while (run_next()) {
         }
         bool is_busy = false;
-        std::erase_if(working_, [](const fiber* each) { return !each->job_; });
+        std::erase_if(working_, [](const fiber* each) { return !each->has_job_; });
         for (auto* const each : working_) {
             is_busy = is_busy || !each->is_resident;
             each->call(); // so that it checks again what it waits for
