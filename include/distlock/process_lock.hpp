@@ -2,7 +2,6 @@
 #pragma once
 
 #include "distlock/clock.hpp"
-#include "distlock/detail/kept_errno.hpp"
 #include "distlock/detail/limits.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/no_connection.hpp"
@@ -125,7 +124,6 @@ public:
     /// Passes the lease on to the next thread, or releases it as Lock::unlock() does. Does nothing if the calling
     /// thread does not own the lock.
     void unlock() noexcept {
-        const detail::kept_errno callers;
         base::note_unlock();
         if (!may_let_go()) {
             return;

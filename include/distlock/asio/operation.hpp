@@ -89,6 +89,17 @@ private:
     std::optional<std::stop_callback<canceller>> on_last_end_;
 };
 
+/// Returns what keeps the context of `executor` running. A work guard lets go before it has destroyed its copy of the executor, which is too early
+/// if the context is another thread's. Only executors of the old kind need one.
+template <class Executor>
+auto keep_running(const Executor& executor) {
+    if constexpr (net::execution::is_executor<Executor>::value) {
+        return net::prefer(executor, net::execution::outstanding_work.tracked);
+    } else {
+        return net::executor_work_guard<Executor>{executor};
+    }
+}
+
 /// An operation with a completion handler, which runs on the handler's own executor.
 template <class Handler, class... Results>
 class handled_operation final : public operation<Results...> {
@@ -97,7 +108,7 @@ class handled_operation final : public operation<Results...> {
 public:
     handled_operation(const std::shared_ptr<fibers>& on, Handler handler)
         : operation<Results...>{on}
-        , work_{std::in_place, net::get_associated_executor(handler, on->executor())}
+        , work_{keep_running(net::get_associated_executor(handler, on->executor()))}
         , handler_{std::move(handler)} {}
 
     /// From now on the program can cancel the operation. Has to be called in the program's thread.
@@ -126,24 +137,15 @@ public:
     }
 
 private:
-    static constexpr bool is_standard = net::execution::is_executor<executor>::value;
     /// Whether handlers can be queued on their own executor, which keeps them in order. That of use_future would start Asio's system threads, which a
     /// forked child lacks, and that of any_completion_handler takes no post().
-    static constexpr bool has_queue = !is_standard || (std::is_constructible_v<net::any_io_executor, executor> &&
-                                                       !std::is_same_v<executor, net::system_executor>);
-
-    /// Returns what keeps the handler's context running until this thread has no copy of its executor left. A work guard lets go too early for that.
-    auto keep_running() const {
-        if constexpr (is_standard) {
-            return net::prefer(work_->get_executor(), net::execution::outstanding_work.tracked);
-        } else {
-            return *work_;
-        }
-    }
+    static constexpr bool has_queue =
+        !net::execution::is_executor<executor>::value ||
+        (std::is_constructible_v<net::any_io_executor, executor> && !std::is_same_v<executor, net::system_executor>);
 
     void tell(std::error_code ec, typename operation<Results...>::before_handler before, Results... results) override {
-        [[maybe_unused]] const auto running = keep_running();
-        const auto where = work_->get_executor();
+        [[maybe_unused]] const auto running = std::move(*work_); // declared first, so that it outlives the others
+        const auto where = net::get_associated_executor(*handler_, this->on_->executor());
         auto handler = std::move(*handler_);
         work_.reset();
         handler_.reset();
@@ -167,7 +169,7 @@ private:
         }
     }
 
-    std::optional<net::executor_work_guard<executor>> work_;
+    std::optional<decltype(keep_running(std::declval<executor>()))> work_;
     std::optional<Handler> handler_;
 };
 

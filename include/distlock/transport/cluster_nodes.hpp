@@ -121,6 +121,7 @@ public:
     /// node serves the slot, and sets `why`. If a node refused to give the map for good, as for a wrong password, `refusal` is its reply.
     ///
     /// A map can take megabytes, so one thread searches for all. The others go by the old map, unless its master `has_failed` them.
+    /// Those that wait for a search in vain all search by themselves: one after the other, the last would learn of an outage very late.
     const node* master_of(std::uint16_t slot, time_point deadline, const std::stop_token& stop, std::string& why,
                           std::optional<reply>& refusal, bool has_failed = false) {
         refusal.reset();
@@ -130,6 +131,9 @@ public:
         {
             const std::lock_guard guard{monitor_};
             if (masters_[slot] != nullptr) {
+                if (!is_stale_ && !has_failed) {
+                    return masters_[slot];
+                }
                 deadline = std::min(deadline, Clock::now() + longest_search_);
             }
             if (has_failed || masters_[slot] == nullptr) {
