@@ -21,7 +21,7 @@ namespace distlock {
 
 namespace detail {
 
-/// A stream over TCP or a Unix socket.
+/// A stream over TCP or a Unix socket. The members that read errno are not inlined, for the same reason as those of kept_errno.
 class socket_stream final : public stream {
 public:
     socket_stream() = default;
@@ -29,7 +29,7 @@ public:
     explicit socket_stream(socket connected) noexcept
         : socket_{std::move(connected)} {}
 
-    progress connect(const endpoint& to, time_point until, std::string& why) override {
+    [[gnu::noinline]] progress connect(const endpoint& to, time_point until, std::string& why) override {
         const auto made = connector_.go_on(to, until, why);
         if (made == progress::connected) {
             socket_ = connector_.take();
@@ -48,10 +48,10 @@ public:
         }
         return socket_.is_open() ? connector_.passed_over() : 0;
     }
-    std::size_t send(std::string_view octets, time_point until, int& error) override {
+    [[gnu::noinline]] std::size_t send(std::string_view octets, time_point until, int& error) override {
         return socket_.send(octets, until, error);
     }
-    std::size_t receive(std::span<char> into, time_point until, int& error) override {
+    [[gnu::noinline]] std::size_t receive(std::span<char> into, time_point until, int& error) override {
         return socket_.receive(into, until, error);
     }
 
