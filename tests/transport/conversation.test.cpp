@@ -999,6 +999,19 @@ TEST_F(Conversation, logs_in_again_after_a_busy_server_although_a_release_is_und
     EXPECT_TRUE(with->self().is_known());
 }
 
+TEST_F(Conversation, a_release_waits_for_the_next_connection_if_this_one_is_being_left) {
+    there.client_answers["INFO"] = "-BUSY Redis is busy running a script\r\n";
+    open();
+    there.client_answers.clear();
+    waiting_clock::time += 1s;
+    there.delay = 20ms;
+    ask({"GET", "a"});
+    with->give_up(*ask({"SET", "k"}));
+    const auto release = ask_to_release();
+    EXPECT_TRUE(with->wait_until_sent(*release, bell, in(1s)));
+    EXPECT_EQ(release->stream, 2U);
+}
+
 // ---- sending and receiving
 
 TEST_F(Conversation, a_command_that_could_not_be_sent_goes_over_the_next_connection) {
