@@ -107,6 +107,22 @@ TEST_F(ClusterBorrower, during_a_search_for_the_slot_map_only_those_wait_whose_m
     EXPECT_EQ(std::ranges::count(servers[1].heard, test::resp::argv{"CLUSTER", "SLOTS"}), 1);
 }
 
+TEST_F(ClusterBorrower, those_that_have_no_slot_map_yet_leave_the_search_to_the_first) {
+    const auto nodes = make_nodes();
+    std::string why;
+    std::optional<reply> refusal;
+    const auto master_within = [&](lease_clock::duration time) {
+        return nodes->master_of(0, test::waiting_clock::now() + time, {}, why, refusal);
+    };
+    servers[0].while_connecting = [&] { // another thread, which has little time
+        EXPECT_EQ(test::time_taken_by([&] { EXPECT_EQ(master_within(10ms), nullptr); }), 10ms);
+        EXPECT_EQ(why, "cannot get the slot map: no reply in time");
+    };
+    EXPECT_NE(master_within(1s), nullptr);
+    EXPECT_FALSE(servers[0].while_connecting);
+    EXPECT_EQ(std::ranges::count(servers[0].heard, test::resp::argv{"CLUSTER", "SLOTS"}), 1);
+}
+
 TEST_F(ClusterBorrower, after_a_stop_it_still_waits_for_a_far_node_to_answer_an_attempt) {
     ASSERT_TRUE(is_served());
     servers[0].delay = 80ms;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/sleeper.hpp"
 #include "distlock/endpoint.hpp"
 #include "distlock/protocol/server_errors.hpp"
 #include "distlock/reply.hpp"
@@ -106,8 +107,7 @@ public:
     /// Called for a node that has failed: all others are asked for the slot map before it.
     void ask_last(const node& which) {
         const std::lock_guard guard{monitor_};
-        std::erase(sources_, &which);
-        sources_.push_back(&which);
+        move_last(which);
     }
     /// After this time master_of() gives up, if it has an old map to go by. The next call goes on where it has stopped.
     lease_clock::duration longest_search() const noexcept { return longest_search_; }
@@ -120,55 +120,31 @@ public:
     /// Returns the slot's master. Asks for the slot map first if it may be wrong; if no node answers, the old one stays. Returns nullptr if no
     /// node serves the slot, and sets `why`. If a node refused to give the map for good, as for a wrong password, `refusal` is its reply.
     ///
-    /// A map can take megabytes, so one thread searches for all. The others go by the old map, unless its master `has_failed` them.
-    /// Those that wait for a search in vain all search by themselves: one after the other, the last would learn of an outage very late.
+    /// A map can take megabytes, so one thread searches for all. The others go by the old map. They wait for the search if that map names no master, or
+    /// one that `has_failed` them.
     const node* master_of(std::uint16_t slot, time_point deadline, const std::stop_token& stop, std::string& why,
                           std::optional<reply>& refusal, bool has_failed = false) {
+        constexpr std::chrono::milliseconds moment{50}; // between looks at `stop`
         refusal.reset();
-        std::vector<const node*> sources;
-        const node* before = nullptr;
-        map_search<Clock> search;
-        {
-            const std::lock_guard guard{monitor_};
-            if (masters_[slot] != nullptr) {
-                if (!is_stale_ && !has_failed) {
-                    return masters_[slot];
-                }
-                deadline = std::min(deadline, Clock::now() + longest_search_);
+        std::unique_lock guard{monitor_};
+        if (masters_[slot] != nullptr) {
+            if (!has_failed && (!is_stale_ || is_searching_)) {
+                return masters_[slot];
             }
-            if (has_failed || masters_[slot] == nullptr) {
-                wait_for_other_search(deadline, stop);
-            }
-            before = masters_[slot];
-            if (before != nullptr && (!is_stale_ || Clock::now() < search_ends_at_)) {
-                return before;
-            }
-            is_stale_ = false;
-            sources = sources_;
-            std::swap(search, unfinished_);
-            search_ends_at_ = deadline;
+            deadline = std::min(deadline, Clock::now() + longest_search_);
         }
-        auto found = search.run(sources, deadline, stop);
-        for (const auto* const each : found.in_vain) {
-            ask_last(*each);
+        const auto searches = searches_;
+        while (is_searching_ && searches_ == searches && Clock::now() < deadline && !stop.stop_requested()) {
+            monitor_.wait_until(std::min(deadline, Clock::now() + moment));
         }
-        const std::lock_guard guard{monitor_};
-        std::swap(search, unfinished_);
-        search_ends_at_ = {};
-        monitor_.notify_all();
-        if (found.ranges.empty()) {
-            is_stale_ = is_stale_ || !found.refusal; // with a wrong password, each search would only delay the error
-            why = "cannot get the slot map: " + found.why;
-            refusal = std::move(found.refusal);
-            return masters_[slot];
+        const bool is_our_turn = !is_searching_ && (masters_[slot] != nullptr ? is_stale_ : searches_ == searches);
+        if (is_our_turn) {
+            search(guard, slot, deadline, stop);
         }
-        learn(found.ranges);
-        if (before == nullptr || masters_[slot] == before) {
-            // That node may be cut off, and out of date. So a majority takes turns; those that have failed stay at the end.
-            std::rotate(sources_.begin(), sources_.begin() + 1,
-                        sources_.begin() + (std::ssize(sources_) - departed_) / 2 + 1);
-        }
-        if (masters_[slot] == nullptr) {
+        if (failure_ && (is_our_turn || masters_[slot] == nullptr)) {
+            why = "cannot get the slot map: " + failure_->why;
+            refusal = failure_->refusal;
+        } else if (masters_[slot] == nullptr) {
             why = "no node serves slot " + std::to_string(slot);
         }
         return masters_[slot];
@@ -257,14 +233,48 @@ private:
         typename borrower<Clock>::handle asked{};
     };
 
-    /// The caller holds the monitor.
-    void wait_for_other_search(time_point deadline, const std::stop_token& stop) {
-        constexpr std::chrono::milliseconds moment{50}; // between looks at `stop`
-        const auto theirs = search_ends_at_;
-        const auto until = std::min(deadline, theirs);
-        while (search_ends_at_ == theirs && Clock::now() < until && !stop.stop_requested()) {
-            monitor_.wait_until(std::min(until, Clock::now() + moment));
+    /// Asks for the slot map, because of `slot`. Lets go of the monitor meanwhile.
+    void search(std::unique_lock<typename Clock::monitor>& guard, std::uint16_t slot, time_point deadline,
+                const std::stop_token& stop) {
+        const auto end = [](cluster_nodes* of) {
+            of->is_searching_ = false;
+            of->monitor_.notify_all();
+        };
+        const std::unique_ptr<cluster_nodes, decltype(end)> at_the_end{this, end};
+        is_searching_ = true;
+        is_stale_ = false;
+        const auto begun = Clock::now();
+        auto found = [&, sources = sources_] {
+            const unlocked meanwhile{guard};
+            return search_.run(sources, deadline, stop);
+        }();
+        for (const auto* const each : found.in_vain) {
+            move_last(*each);
         }
+        if (found.ranges.empty()) {
+            is_stale_ = is_stale_ || !found.refusal; // with a wrong password, each search would only delay the error
+            failure_ = std::move(found);
+            const auto now = Clock::now();
+            if (now - begun < longest_search_ && (now >= deadline || stop.stop_requested())) {
+                return; // it was only cut short, so a thread that waits goes on with it
+            }
+        } else {
+            const auto* const before = masters_[slot];
+            learn(found.ranges);
+            failure_.reset();
+            if (before == nullptr || masters_[slot] == before) {
+                // That node may be cut off, and out of date. So a majority takes turns; those that have failed stay at the end.
+                std::rotate(sources_.begin(), sources_.begin() + 1,
+                            sources_.begin() + (std::ssize(sources_) - departed_) / 2 + 1);
+            }
+        }
+        ++searches_;
+    }
+
+    /// The caller holds the monitor.
+    void move_last(const node& which) {
+        std::erase(sources_, &which);
+        sources_.push_back(&which);
     }
 
     /// The caller holds the monitor.
@@ -320,8 +330,10 @@ private:
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     bool is_stale_ = true;
-    map_search<Clock> unfinished_;
-    time_point search_ends_at_{}; // at the latest, if one is going on
+    bool is_searching_ = false;
+    map_search<Clock> search_;                                                 // used by the thread that is searching
+    std::uint64_t searches_ = 0;                                               // how many have ended
+    std::optional<typename map_search<Clock>::result> failure_{std::in_place}; // of the last one
     std::list<release> releases_;
     std::map<const node*, time_point> silent_at_; // see is_silent_at()
     time_point rests_until_{};                    // see see_to_releases()
