@@ -88,21 +88,22 @@ TEST_F(ClusterBorrower, during_a_search_for_the_slot_map_only_those_wait_whose_m
     const auto nodes = make_nodes();
     std::string why;
     std::optional<reply> refusal;
-    const auto port_within = [&](lease_clock::duration time, bool has_failed, const std::stop_token& stop = {}) {
-        return nodes->master_of(0, test::waiting_clock::now() + time, stop, why, refusal, has_failed)->address.port;
+    const auto port_within = [&](lease_clock::duration time, const std::stop_token& stop = {}) {
+        return nodes->master_of(0, test::waiting_clock::now() + time, stop, why, refusal)->address.port;
     };
-    ASSERT_EQ(port_within(1s, false), 0);
+    ASSERT_EQ(port_within(1s), 0);
     master = 1;
     nodes->suspect();
     std::stop_source stop;
     stop.request_stop();
     servers[1].while_connecting = [&] { // what other threads do while this node is asked for the map
         nodes->suspect();
-        EXPECT_EQ(test::time_taken_by([&] { EXPECT_EQ(port_within(10ms, false), 0); }), 0ms);
-        EXPECT_EQ(test::time_taken_by([&] { port_within(10ms, true); }), 10ms);
-        EXPECT_EQ(test::time_taken_by([&] { port_within(10ms, true, stop.get_token()); }), 0ms);
+        EXPECT_EQ(test::time_taken_by([&] { EXPECT_EQ(port_within(10ms), 0); }), 0ms);
+        nodes->suspect(nodes->at({"n", 0}));
+        EXPECT_EQ(test::time_taken_by([&] { port_within(10ms); }), 10ms);
+        EXPECT_EQ(test::time_taken_by([&] { port_within(10ms, stop.get_token()); }), 0ms);
     };
-    EXPECT_EQ(port_within(1s, false), 1);
+    EXPECT_EQ(port_within(1s), 1);
     EXPECT_FALSE(servers[1].while_connecting);
     EXPECT_EQ(std::ranges::count(servers[1].heard, test::resp::argv{"CLUSTER", "SLOTS"}), 1);
 }

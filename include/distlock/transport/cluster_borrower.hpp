@@ -210,7 +210,7 @@ private:
     bool reaches_successor(std::span<const std::string_view> release, time_point until) {
         const auto* const silent = last_;
         if (silent == nullptr || Clock::now() >= until ||
-            here().master_of(last_slot_, until, obeyed(), reason_, refusal_, true) == silent) {
+            here().master_of(last_slot_, until, obeyed(), reason_, refusal_) == silent) {
             return false;
         }
         std::error_code ec;
@@ -258,8 +258,7 @@ private:
             if (ec) {
                 reason_ = to.last_error();
                 if (!to.is_open()) { // (a late reply does not mean that the slot has a new master)
-                    here().ask_last(*asked);
-                    here().suspect();
+                    here().suspect(*asked);
                 }
             }
         }
@@ -272,8 +271,7 @@ private:
         }
         // A master that is cut off misses its replicas long before it says CLUSTERDOWN.
         if (may_be_replaced(answer, by) || protocol::has_code(answer.text(), "NOREPLICAS")) {
-            here().ask_last(by);
-            here().suspect();
+            here().suspect(by);
         } else if (protocol::has_code(answer.text(), "MOVED")) {
             here().suspect(); // more slots have probably moved
         }
@@ -342,7 +340,7 @@ private:
                 ec ? ec == errc::unreachable && now - begun < here().longest_search() && !stop.stop_requested()
                    : may_be_replaced(answer, *to);
             const auto* const other =
-                i == 0 && may_be_gone ? here().master_of(*slot, deadline, stop, reason_, refusal_, true) : nullptr;
+                i == 0 && may_be_gone ? here().master_of(*slot, deadline, stop, reason_, refusal_) : nullptr;
             if (other == nullptr || other == to) {
                 return ec ? reply{} : std::move(answer);
             }

@@ -103,12 +103,14 @@ public:
         const std::lock_guard guard{monitor_};
         is_stale_ = true;
     }
-
-    /// Called for a node that has failed: all others are asked for the slot map before it.
-    void ask_last(const node& which) {
+    /// The same because a node has failed. All others are asked for the map before it.
+    void suspect(const node& which) {
         const std::lock_guard guard{monitor_};
-        move_last(which);
+        is_stale_ = true;
+        suspects_.insert(&which);
+        ask_last(which);
     }
+
     /// After this time master_of() gives up, if it has an old map to go by. The next call goes on where it has stopped.
     lease_clock::duration longest_search() const noexcept { return longest_search_; }
 
@@ -121,14 +123,14 @@ public:
     /// node serves the slot, and sets `why`. If a node refused to give the map for good, as for a wrong password, `refusal` is its reply.
     ///
     /// A map can take megabytes, so one thread searches for all. The others go by the old map. They wait for the search if that map names no master, or
-    /// one that `has_failed` them.
+    /// one that has failed.
     const node* master_of(std::uint16_t slot, time_point deadline, const std::stop_token& stop, std::string& why,
-                          std::optional<reply>& refusal, bool has_failed = false) {
+                          std::optional<reply>& refusal) {
         constexpr std::chrono::milliseconds moment{50}; // between looks at `stop`
         refusal.reset();
         std::unique_lock guard{monitor_};
         if (masters_[slot] != nullptr) {
-            if (!has_failed && (!is_stale_ || is_searching_)) {
+            if (is_searching_ ? !suspects_.contains(masters_[slot]) : !is_stale_) {
                 return masters_[slot];
             }
             deadline = std::min(deadline, Clock::now() + longest_search_);
@@ -249,7 +251,7 @@ private:
             return search_.run(sources, deadline, stop);
         }();
         for (const auto* const each : found.in_vain) {
-            move_last(*each);
+            ask_last(*each);
         }
         if (found.ranges.empty()) {
             is_stale_ = is_stale_ || !found.refusal; // with a wrong password, each search would only delay the error
@@ -262,6 +264,9 @@ private:
             const auto* const before = masters_[slot];
             learn(found.ranges);
             failure_.reset();
+            if (!is_stale_) {
+                suspects_.clear();
+            }
             if (before == nullptr || masters_[slot] == before) {
                 // That node may be cut off, and out of date. So a majority takes turns; those that have failed stay at the end.
                 std::rotate(sources_.begin(), sources_.begin() + 1,
@@ -272,7 +277,7 @@ private:
     }
 
     /// The caller holds the monitor.
-    void move_last(const node& which) {
+    void ask_last(const node& which) {
         std::erase(sources_, &which);
         sources_.push_back(&which);
     }
@@ -330,6 +335,7 @@ private:
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     bool is_stale_ = true;
+    std::set<const node*> suspects_; // have failed since the map was last beyond doubt
     bool is_searching_ = false;
     map_search<Clock> search_;                                                 // used by the thread that is searching
     std::uint64_t searches_ = 0;                                               // how many have ended
