@@ -68,7 +68,7 @@ public:
         inside_.uc_stack.ss_sp = bottom();
         inside_.uc_stack.ss_size = size;
         inside_.uc_link = nullptr;
-        const auto self = reinterpret_cast<std::uintptr_t>(this);
+        const std::uint64_t self = reinterpret_cast<std::uintptr_t>(this); // a pointer may have only 32 bits
         ::makecontext(&inside_, reinterpret_cast<void (*)()>(&stack::run), 2, static_cast<unsigned>(self >> 32U),
                       static_cast<unsigned>(self));
         DISTLOCK_TSAN(thread_inside_ = __tsan_create_fiber(0);)
@@ -102,7 +102,8 @@ public:
 
 private:
     static void run(unsigned high, unsigned low) noexcept {
-        auto& self = *reinterpret_cast<stack*>(std::uintptr_t{high} << 32U | low); // NOLINT(performance-no-int-to-ptr)
+        const std::uint64_t address = std::uint64_t{high} << 32U | low;
+        auto& self = *reinterpret_cast<stack*>(address); // NOLINT(performance-no-int-to-ptr)
         DISTLOCK_ASAN(__sanitizer_finish_switch_fiber(nullptr, &self.under_outside_, &self.size_outside_);)
         self.body_(self.with_);
     }
