@@ -1103,19 +1103,24 @@ TEST_F(asio_test, RefusedCallOfAForkedChildLeavesItsParentsTimersAlone) {
 TEST_F(asio_test, LeavesNothingToWaitForInAForkedChild) {
     asio_lock holder{redis, "k"};
     std::optional<asio_lock> waiting{std::in_place, redis, "k"};
+    std::optional<asio_lock> queued{std::in_place, redis, "k"}; // behind that one, with a timer of its own
     bool has_ended = false;
-    holder.async_lock([&](std::error_code) { waiting->async_lock([&](std::error_code) { has_ended = true; }); });
+    holder.async_lock([&](std::error_code) {
+        waiting->async_lock([&](std::error_code) { has_ended = true; });
+        queued->async_try_lock_for(1h, [](std::error_code, bool) {});
+    });
     io.run_for(50ms);
     io.notify_fork(asio::io_context::fork_prepare);
     EXPECT_EQ(0, test::in_a_fork([&] {
                   io.notify_fork(asio::io_context::fork_child);
                   waiting.reset();
                   io.restart();
-                  io.run();
-                  return has_ended ? 0 : 1;
+                  io.run_for(10s);
+                  return has_ended && io.stopped() ? 0 : 1;
               }));
     io.notify_fork(asio::io_context::fork_parent);
     EXPECT_FALSE(has_ended);
+    queued.reset();
     holder.unlock();
     run();
     EXPECT_TRUE(has_ended);

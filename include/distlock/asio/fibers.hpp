@@ -56,14 +56,22 @@ public:
     /// The fibers' clock. At the end of the context it is moved forward, so that no fiber waits any longer.
     lease_clock::time_point now() const noexcept { return lease_clock::now() + skipped_; }
 
+    struct pending_call {
+        pending_call(const net::any_io_executor& where, const std::stop_token& end)
+            : timer{where}
+            , on_end{end, [this] { timer.cancel(); }} {}
+
+        fiber_alarm timer;
+        std::stop_callback<std::function<void()>> on_end; // or a forked child's context would wait for the timer
+    };
     /// Calls `what` at that time, unless the result is destroyed before. `what` runs in the context, and must not wait.
-    using alarm = std::unique_ptr<fiber_alarm>;
+    using alarm = std::unique_ptr<pending_call>;
     alarm call_at(lease_clock::time_point when, std::function<void()> what) const {
         if (is_over()) {
             return nullptr;
         }
-        auto made = std::make_unique<fiber_alarm>(executor_);
-        made->set(when, std::move(what));
+        auto made = std::make_unique<pending_call>(executor_, end_.get_token());
+        made->timer.set(when, std::move(what));
         return made;
     }
 
