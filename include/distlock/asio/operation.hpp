@@ -100,6 +100,14 @@ auto keep_running(const Executor& executor) {
     }
 }
 
+/// The executor of use_future's handlers is a template without a public name, so it is recognised by an example.
+template <class Executor,
+          class Example =
+              net::associated_executor_t<net::async_result<net::use_future_t<>, void()>::completion_handler_type>>
+inline constexpr bool is_of_use_future = false;
+template <template <class...> class Executor, class... Some, class... Others>
+inline constexpr bool is_of_use_future<Executor<Some...>, Executor<Others...>> = true;
+
 /// An operation with a completion handler, which runs on the handler's own executor.
 template <class Handler, class... Results>
 class handled_operation final : public operation<Results...> {
@@ -139,9 +147,9 @@ public:
 private:
     /// Whether handlers can be queued on their own executor, which keeps them in order. That of use_future would start Asio's system threads, which a
     /// forked child lacks, and that of any_completion_handler takes no post().
-    static constexpr bool has_queue =
-        !net::execution::is_executor<executor>::value ||
-        (std::is_constructible_v<net::any_io_executor, executor> && !std::is_same_v<executor, net::system_executor>);
+    static constexpr bool has_queue = !net::execution::is_executor<executor>::value ||
+                                      (std::is_constructible_v<net::any_io_executor, executor> &&
+                                       !std::is_same_v<executor, net::system_executor> && !is_of_use_future<executor>);
 
     void tell(std::error_code ec, typename operation<Results...>::before_handler before, Results... results) override {
         [[maybe_unused]] const auto running = std::move(*work_); // declared first, so that it outlives the others
