@@ -124,6 +124,20 @@ TEST_F(ClusterBorrower, those_that_have_no_slot_map_yet_leave_the_search_to_the_
     EXPECT_EQ(std::ranges::count(servers[0].heard, test::resp::argv{"CLUSTER", "SLOTS"}), 1);
 }
 
+TEST_F(ClusterBorrower, a_release_waits_for_a_master_that_has_only_refused_the_last_one) {
+    ASSERT_TRUE(is_served());
+    lock.drop();
+    servers[0].connecting = stream::progress::failed;
+    lock.entrust(del, no_deadline, ec);
+    lock.receive(no_deadline, ec);
+    ASSERT_TRUE(ec);
+    servers[0].connecting = stream::progress::connected;
+    servers[0].delay = 2ms;
+    test::waiting_clock::time += 1s;
+    lock.entrust(del, no_deadline, ec);
+    EXPECT_TRUE(lock.receive(no_deadline, ec).is_integer(1));
+}
+
 TEST_F(ClusterBorrower, after_a_stop_it_still_waits_for_a_far_node_to_answer_an_attempt) {
     ASSERT_TRUE(is_served());
     servers[0].delay = 80ms;

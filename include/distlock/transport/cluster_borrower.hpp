@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/crowds.hpp"
+#include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/per_process.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/server_errors.hpp"
@@ -97,13 +98,15 @@ public:
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         const auto slot = slot_of_all(argv);
         const bool waits = !slot || !here().is_silent_at(*slot);
-        const auto until = waits ? deadline : Clock::now();
+        const auto begun = Clock::now();
+        const auto until = waits ? deadline : begun;
         constexpr std::chrono::milliseconds moment{500};
-        const auto enough = std::min(until, Clock::now() + here().longest_search() + moment);
+        const auto enough = std::min(until, begun + here().longest_search() + moment);
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
         if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
-            here().keep(argv, last_slot_, trouble && waits);
+            // A master that fails at once costs the next release nothing, and may be back by then.
+            here().keep(argv, last_slot_, trouble && waits && Clock::now() - begun >= longest_farewell);
         }
         posted_.push_back({.answer = std::move(answer), .ec = trouble});
         ++sent_;
