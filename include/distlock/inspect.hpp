@@ -38,6 +38,9 @@ struct lock_info {
 /// ten seconds. Sets `ec` if there is a problem with the server, or if the key is not a lock (errc::refused,
 /// WRONGTYPE). Then `why`, unless it is null, gets the reason. If the masters of a quorum disagree, this is the answer
 /// that most of them gave, even if that is no majority; but only a majority can say that the lock is free.
+///
+/// It changes nothing, but it is a script, which the server treats as a write. So the user needs the right to write the key, and the answer waits
+/// during CLIENT PAUSE WRITE.
 template <connection Conn, clock_source Clock = lease_clock>
 std::optional<lock_info> inspect(Conn& conn, std::string_view key, std::error_code& ec, std::string* why = nullptr) {
     ec.clear();

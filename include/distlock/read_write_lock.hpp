@@ -30,7 +30,7 @@ namespace distlock {
 ///     { std::unique_lock writing{catalog}; }
 ///
 /// A writer excludes readers, other writers, and every redis_lock on the key. First come, first served: new readers
-/// wait behind a waiting writer.
+/// wait behind a waiting writer, once it is the first of the threads that share its connection.
 ///
 /// Give each thread its own handle, as with a redis_lock. lock(), try_lock() and so on acquire the lock for writing.
 /// All other members are those of redis_lock too. Each reader has its own lease but no fencing number: with `fenced`, its fence()
