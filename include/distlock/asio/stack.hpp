@@ -68,7 +68,7 @@ public:
         inside_.uc_stack.ss_sp = bottom();
         inside_.uc_stack.ss_size = size;
         inside_.uc_link = nullptr;
-        const std::uint64_t self = reinterpret_cast<std::uintptr_t>(this); // a pointer may have only 32 bits
+        const auto self = std::uint64_t{reinterpret_cast<std::uintptr_t>(this)}; // a pointer may have only 32 bits
         ::makecontext(&inside_, reinterpret_cast<void (*)()>(&stack::run), 2, static_cast<unsigned>(self >> 32U),
                       static_cast<unsigned>(self));
         DISTLOCK_TSAN(thread_inside_ = __tsan_create_fiber(0);)
