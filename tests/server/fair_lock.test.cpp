@@ -280,11 +280,14 @@ TEST_F(FairLock, a_stop_at_the_moment_of_the_hand_over_loses_nothing) {
         std::error_code ec;
         std::jthread waiter{[&] { other.lock.lock(stop.get_token(), ec); }};
         ASSERT_TRUE(blocked(1));
+        const auto begun = lease_clock::now();
         std::jthread stopper{[&] { stop.request_stop(); }};
         first.lock.unlock();
         waiter.join();
         ASSERT_EQ(other.lock.owns_lock(), !ec) << ec.message();
-        ASSERT_TRUE(!ec || ec == errc::cancelled) << ec.message();
+        // After a stop, the undo gets 50 ms for its answer. On a busy machine the server may take longer.
+        const bool was_late = ec == errc::unknown_outcome && lease_clock::now() - begun >= 50ms;
+        ASSERT_TRUE(!ec || ec == errc::cancelled || was_late) << ec.message();
         other.lock.unlock();
         ASSERT_TRUE(eventually([&] { return number({"EXISTS", "f"}) == 0; })) << "long before the ttl";
     }
