@@ -50,6 +50,13 @@ protected:
     bool wait(const talk::handle& asked) { return with->wait(*asked, bell, waiting_clock::now() + 5s); }
     talk::handle ask_to_release() { return ask({"DEL", "a"}, true); }
     void open() { EXPECT_TRUE(wait(ask({"PING"}))); }
+    /// Logs in while the server is busy with a script, which has ended a second later.
+    void open_while_busy() {
+        there.client_answers["INFO"] = "-BUSY Redis is busy running a script\r\n";
+        open();
+        there.client_answers.clear();
+        waiting_clock::time += 1s;
+    }
     /// Begins again, with a new server and a new conversation.
     void start_over(const endpoint& server = {}) {
         with.reset();
@@ -985,10 +992,7 @@ TEST_F(Conversation, has_its_last_connection_closed_as_soon_as_a_busy_server_all
 
 // Without its ID, the connection could not be closed on the server, and an attempt on it could arrive after its undo.
 TEST_F(Conversation, logs_in_again_after_a_busy_server_although_a_release_is_under_way) {
-    there.client_answers["INFO"] = "-BUSY Redis is busy running a script\r\n";
-    open();
-    there.client_answers.clear();
-    waiting_clock::time += 1s;
+    open_while_busy();
     there.delay = 20ms;
     const auto release = ask_to_release();
     const auto attempt = ask({"SET", "k"});
@@ -1000,10 +1004,7 @@ TEST_F(Conversation, logs_in_again_after_a_busy_server_although_a_release_is_und
 }
 
 TEST_F(Conversation, a_release_waits_for_the_next_connection_if_this_one_is_being_left) {
-    there.client_answers["INFO"] = "-BUSY Redis is busy running a script\r\n";
-    open();
-    there.client_answers.clear();
-    waiting_clock::time += 1s;
+    open_while_busy();
     there.delay = 20ms;
     ask({"GET", "a"});
     with->give_up(*ask({"SET", "k"}));

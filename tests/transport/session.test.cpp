@@ -157,6 +157,29 @@ TEST_F(Session, knows_why_it_could_release_no_lock) {
     }
 }
 
+TEST_F(Session, asks_another_master_for_the_right_to_run_scripts_too) {
+    session to{{}, {}, nullptr};
+    endpoint master;
+    to.find_by([&](bool, auto, std::string&, bool&) { return std::optional{master}; }, "mymaster");
+    const auto asks = [&] {
+        to.start_over();
+        connect(to);
+        const bool does = login(to).back()[0] == "EVAL";
+        hear(to, reply::array({reply::string("master")}));
+        hear(to, self);
+        if (does) {
+            hear(to, reply::integer(1));
+        }
+        return does;
+    };
+    EXPECT_TRUE(asks());
+    EXPECT_FALSE(asks());
+    ++master.port;
+    EXPECT_TRUE(asks());
+    master.host = "other";
+    EXPECT_TRUE(asks());
+}
+
 TEST_F(Session, a_server_that_is_no_master_is_looked_for_again) {
     session to{{}, {}, nullptr};
     std::vector<bool> was_wrong;
