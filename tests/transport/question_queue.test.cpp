@@ -133,6 +133,29 @@ TEST_F(QuestionQueue, attempts_that_are_held_back_end_with_the_connection_and_ot
     EXPECT_EQ(answer_all(reply::nil()), 2) << "the next connection is not behind";
 }
 
+// A cluster's node that pauses writes still gives the slot map, if that is the first command on a connection.
+TEST_F(QuestionQueue, only_the_answer_to_an_attempt_or_a_release_shows_that_the_server_has_caught_up) {
+    const auto takes_two_attempts_at_once = [&] {
+        attempt();
+        send();
+        attempt();
+        const bool does = !send().empty();
+        answer_all(reply::nil());
+        return does;
+    };
+    abandon(100);
+    break_stream();
+    ask({"CLUSTER", "SLOTS"});
+    answer_all(reply::nil());
+    EXPECT_FALSE(takes_two_attempts_at_once());
+    EXPECT_TRUE(takes_two_attempts_at_once());
+    abandon(100);
+    break_stream();
+    release();
+    answer_all(reply::integer(1));
+    EXPECT_TRUE(takes_two_attempts_at_once());
+}
+
 TEST_F(QuestionQueue, a_large_release_waits_for_the_login_once_it_has_ended_a_connection) {
     ask({"EVAL", "text", "1", std::string(70'000, 'k')}, true);
     send();

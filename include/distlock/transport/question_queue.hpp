@@ -127,7 +127,10 @@ public:
             return true;
         }
         auto whose = asked_.take(oldest);
-        abandoned_ = asked_.empty() ? 0 : abandoned_;
+        if (asked_.empty() &&
+            (whose->takes_a_lock || whose->is_release)) { // a server that pauses writes answers others
+            abandoned_ = 0;
+        }
         forget_releases(whose->sent_at);
         if (!whose->was_sent_by_hash) {
             std::erase(texts_under_way_, whose->script);
@@ -412,7 +415,7 @@ private:
     chain<question_type> unsent_;
     chain<question_type> asked_;                           // sent, but not answered
     chain<question_type> refused_;                         // releases to be sent again
-    std::size_t abandoned_ = 0;                            // attempts, since the server last had answered everything
+    std::size_t abandoned_ = 0;                            // attempts, since the server last had caught up
     std::uint64_t searched_for_ = 0;                       // this stream has got all releases that were unsent
     std::string_view refusal_;                             // of the latest release: a code from the table of errors
     std::vector<const protocol::script*> texts_under_way_; // of releases in asked_
