@@ -138,6 +138,25 @@ TEST_F(ClusterBorrower, a_release_waits_for_a_master_that_has_only_refused_the_l
     EXPECT_TRUE(lock.receive(no_deadline, ec).is_integer(1));
 }
 
+TEST_F(ClusterBorrower, a_release_waits_for_a_silent_master_for_a_part_of_the_time_since_the_last_one_gave_up) {
+    const auto release = [&] {
+        lock.entrust(del, no_deadline, ec);
+        lock.receive(no_deadline, ec);
+    };
+    ASSERT_TRUE(is_served());
+    servers[0].is_silent = true;
+    release();
+    for (const auto pause : {0ms, 60ms, 600ms, 0ms}) {
+        test::waiting_clock::time += pause;
+        EXPECT_LE(test::time_taken_by(release), pause / 2);
+    }
+    servers[0].is_silent = false;
+    servers[0].delay = 2ms;
+    test::waiting_clock::time += 1s;
+    release();
+    EXPECT_FALSE(ec);
+}
+
 TEST_F(ClusterBorrower, after_a_stop_it_still_waits_for_a_far_node_to_answer_an_attempt) {
     ASSERT_TRUE(is_served());
     servers[0].delay = 80ms;

@@ -93,20 +93,20 @@ public:
         ++sent_;
     }
 
-    /// For a release. Waits for the reply, because the server may redirect the command, and the caller may never read the reply. Does not wait if its
+    /// For a release. Waits for the reply, because the server may redirect the command, and the caller may never read the reply. Waits less if its
     /// master has just left an earlier release unanswered.
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         const auto slot = slot_of_all(argv);
-        const bool waits = !slot || !here().is_silent_at(*slot);
+        const auto patience = slot ? here().patience_at(*slot) : std::nullopt;
         const auto begun = Clock::now();
-        const auto until = waits ? deadline : begun;
+        const auto until = patience ? std::min(deadline, begun + *patience) : deadline;
         constexpr std::chrono::milliseconds moment{500};
         const auto enough = std::min(until, begun + here().longest_search() + moment);
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
         if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
             // A master that fails at once costs the next release nothing, and may be back by then.
-            here().keep(argv, last_slot_, trouble && waits && Clock::now() - begun >= longest_farewell);
+            here().keep(argv, last_slot_, trouble && (patience || Clock::now() - begun >= longest_farewell));
         }
         posted_.push_back({.answer = std::move(answer), .ec = trouble});
         ++sent_;

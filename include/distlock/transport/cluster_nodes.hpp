@@ -165,15 +165,17 @@ public:
         has_releases_ = true;
     }
     bool has_releases() const noexcept { return has_releases_; }
-    /// True if this slot's master has just left a kept release unanswered. Then it is no use to wait for it again.
-    bool is_silent_at(std::uint16_t slot) {
+    /// How long a release should wait for this slot's master, if that has just left another one unanswered: half of the time since. So a row of
+    /// releases waits only once, and a later one still reaches a master that is back. Returns nullopt if there is no such limit.
+    std::optional<lease_clock::duration> patience_at(std::uint16_t slot) {
         if (!has_releases_) {
-            return false;
+            return std::nullopt;
         }
         constexpr std::chrono::seconds lately{2}; // later, another master may have taken over
         const std::lock_guard guard{monitor_};
         const auto found = silent_at_.find(masters_[slot]);
-        return found != silent_at_.end() && Clock::now() - found->second < lately;
+        const auto since = found != silent_at_.end() ? Clock::now() - found->second : lately;
+        return since < lately ? std::optional{since / 2} : std::nullopt;
     }
     /// Sends kept releases and reads their replies, without waiting. A dead shard may have thousands, which get about a tenth of the time.
     void see_to_releases() {
@@ -341,7 +343,7 @@ private:
     std::uint64_t searches_ = 0;                                               // how many have ended
     std::optional<typename map_search<Clock>::result> failure_{std::in_place}; // of the last one
     std::list<release> releases_;
-    std::map<const node*, time_point> silent_at_; // see is_silent_at()
+    std::map<const node*, time_point> silent_at_; // see patience_at()
     time_point rests_until_{};                    // see see_to_releases()
     std::atomic<bool> has_releases_{false};
 };
