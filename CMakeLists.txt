@@ -12,9 +12,8 @@ set(DISTLOCK_BUILD_BENCH ${parts} CACHE STRING "Build the benchmarks: ON, OFF or
 set(DISTLOCK_BUILD_EXAMPLES ${parts} CACHE STRING "Build the examples: ON, OFF or AUTO")
 option(DISTLOCK_INSTALL "Install the headers and the package files" ${PROJECT_IS_TOP_LEVEL})
 
-list(PREPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake) # a parent project may have a Findhiredis.cmake too
 find_package(Threads REQUIRED)
-find_package(hiredis)
+include(cmake/hiredis.cmake)
 find_package(OpenSSL QUIET)
 # Make the imported targets global, so that parent directories which link our targets can see them.
 get_property(found DIRECTORY PROPERTY IMPORTED_TARGETS)

@@ -16,7 +16,7 @@ export(EXPORT distlock-targets NAMESPACE distlock::) # a parent project's export
 # compatibility.
 write_basic_package_version_file(${PROJECT_BINARY_DIR}/distlock-config-version.cmake
                                  COMPATIBILITY SameMinorVersion ARCH_INDEPENDENT)
-install(FILES cmake/distlock-config.cmake cmake/Findhiredis.cmake cmake/compiled.cmake
+install(FILES cmake/distlock-config.cmake cmake/hiredis.cmake cmake/compiled.cmake
               ${PROJECT_BINARY_DIR}/distlock-config-version.cmake
         DESTINATION ${package_dir})
 

@@ -243,6 +243,12 @@ elseif(WAY STREQUAL "fetched_hiredis")
     file(REAL_PATH ${SCRATCH}/build/distlock/hiredis_by_its_name/hiredis/hiredis.h header)
     expect("/any_name/hiredis[.]h$" "${header}")
 
+    # With a package of hiredis and this variable, find_package(hiredis) would not run a find module.
+    file(WRITE ${SCRATCH}/package/hiredis-config.cmake "add_library(hiredis::hiredis INTERFACE IMPORTED)\n"
+                                                       "target_link_libraries(hiredis::hiredis INTERFACE ${system_hiredis_LIBRARY})\n")
+    run(${configure} -D DISTLOCK_SOURCE_DIR=${ROOT} -D CMAKE_FIND_PACKAGE_PREFER_CONFIG=ON -D hiredis_DIR=${SCRATCH}/package
+        -B ${SCRATCH}/prefers)
+
     # The header has to be the project's too, also if the target is defined far from it. A mark in it stops the compiler at once.
     file(WRITE ${SCRATCH}/marked/hiredis.h "#include <the_own_header_of_the_project>\n")
     file(WRITE ${SCRATCH}/elsewhere/CMakeLists.txt "add_library(hiredis INTERFACE)\n"

@@ -8,6 +8,13 @@
 # The target's include directories are SYSTEM, as those of every imported target: hiredis' headers do not compile
 # cleanly under strict warnings.
 # This file runs in the scope of the user's project, so the names of its variables begin with hiredis_.
+# It is included, because find_package() may skip a find module: for the project's own, with
+# CMAKE_FIND_PACKAGE_PREFER_CONFIG, or if FetchContent overrides the package.
+
+if(CMAKE_DISABLE_FIND_PACKAGE_hiredis)
+    set(hiredis_FOUND FALSE)
+    return()
+endif()
 
 # Use the lower-case name: Debian's HiredisConfig.cmake fails if no version is requested, and defines no target.
 if(NOT TARGET hiredis)
@@ -52,7 +59,7 @@ endif()
 
 include(FindPackageHandleStandardArgs)
 find_package_handle_standard_args(hiredis REQUIRED_VARS hiredis_LIBRARY hiredis_INCLUDE_DIR
-                                  VERSION_VAR hiredis_VERSION
+                                  VERSION_VAR hiredis_VERSION NAME_MISMATCHED
                                   REASON_FAILURE_MESSAGE "on Debian, install libhiredis-dev")
 
 if(hiredis_FOUND AND NOT TARGET distlock::libhiredis)
