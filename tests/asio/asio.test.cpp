@@ -134,6 +134,30 @@ static_assert(takes_two_literals<asio_cluster_pool, asio_pool::executor_type>);
 static_assert(takes_two_literals<asio_pool, asio_pool::executor_type, std::string>);
 static_assert(!takes_two_literals<asio_pool, asio_pool::executor_type>);
 
+/// Like a handler that finds its executor in an object which may be gone when the operation ends.
+struct asks_its_session {
+    using executor_type = asio::any_io_executor;
+    executor_type get_executor() const noexcept { return *session; }
+    void operator()(std::error_code /*ec*/) const { *has_run = true; }
+
+    const executor_type* session;
+    bool* has_run;
+};
+
+TEST_F(asio_test, AsksAHandlerForItsExecutorOnlyAtTheStart) {
+    asio::any_io_executor session = io.get_executor();
+    bool has_run = false;
+    asio_lock lock{redis, "k"};
+    lock.async_lock(asks_its_session{&session, &has_run});
+    session = late_io.get_executor();
+    io.run();
+    EXPECT_TRUE(has_run);
+    run_late();
+    io.restart();
+    lock.async_release([](std::error_code, release_outcome) {});
+    io.run();
+}
+
 TEST_F(asio_test, LocksWithCoroutines) {
     const auto begun = lease_clock::now();
     run([&]() -> task {

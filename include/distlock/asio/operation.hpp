@@ -117,6 +117,7 @@ public:
     handled_operation(const std::shared_ptr<fibers>& on, Handler handler)
         : operation<Results...>{on}
         , work_{keep_running(net::get_associated_executor(handler, on->executor()))}
+        , where_{net::get_associated_executor(handler, on->executor())}
         , handler_{std::move(handler)} {}
 
     /// From now on the program can cancel the operation. Has to be called in the program's thread.
@@ -153,8 +154,9 @@ private:
 
     void tell(std::error_code ec, typename operation<Results...>::before_handler before, Results... results) override {
         [[maybe_unused]] const auto running = std::move(*work_); // declared first, so that it outlives the others
-        const auto where = net::get_associated_executor(*handler_, this->on_->executor());
+        const auto where = std::move(*where_);
         auto handler = std::move(*handler_);
+        where_.reset();
         work_.reset();
         handler_.reset();
         if (this->on_->is_over()) {
@@ -178,6 +180,7 @@ private:
     }
 
     std::optional<decltype(keep_running(std::declval<executor>()))> work_;
+    std::optional<executor> where_; // the handler may get it from an object that is gone by the end
     std::optional<Handler> handler_;
 };
 
