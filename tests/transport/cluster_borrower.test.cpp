@@ -18,6 +18,7 @@
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <utility>
 #include <vector>
 
 namespace distlock::detail {
@@ -122,6 +123,27 @@ TEST_F(ClusterBorrower, those_that_have_no_slot_map_yet_leave_the_search_to_the_
     EXPECT_NE(master_within(1s), nullptr);
     EXPECT_FALSE(servers[0].while_connecting);
     EXPECT_EQ(std::ranges::count(servers[0].heard, test::resp::argv{"CLUSTER", "SLOTS"}), 1);
+}
+
+TEST_F(ClusterBorrower, one_that_waits_for_a_search_does_not_report_the_refusal_of_an_earlier_one) {
+    seed_count = 1;
+    password = "secret";
+    const auto nodes = make_nodes();
+    std::string why;
+    std::optional<reply> refusal;
+    const auto is_refused_within = [&](lease_clock::duration time) {
+        nodes->master_of(0, test::waiting_clock::now() + time, {}, why, refusal);
+        return refusal.has_value();
+    };
+    const auto usual = std::exchange(servers[0].answer, [](const test::resp::argv&) { return "-WRONGPASS no\r\n"; });
+    ASSERT_TRUE(is_refused_within(1s));
+    servers[0].answer = usual;
+    servers[0].while_connecting = [&] { // another thread, which has little time
+        EXPECT_FALSE(is_refused_within(10ms));
+        EXPECT_EQ(why, "cannot get the slot map: no reply in time");
+    };
+    EXPECT_FALSE(is_refused_within(1s));
+    EXPECT_FALSE(servers[0].while_connecting);
 }
 
 TEST_F(ClusterBorrower, a_release_waits_for_a_master_that_has_only_refused_the_last_one) {

@@ -143,9 +143,11 @@ public:
         if (is_our_turn) {
             search(guard, slot, deadline, stop);
         }
-        if (failure_ && (is_our_turn || masters_[slot] == nullptr)) {
+        if (failure_ && (is_our_turn || (masters_[slot] == nullptr && searches_ != searches))) {
             why = "cannot get the slot map: " + failure_->why;
             refusal = failure_->refusal;
+        } else if (masters_[slot] == nullptr && failure_) { // that failure may be long ago
+            why = "cannot get the slot map: no reply in time";
         } else if (masters_[slot] == nullptr) {
             why = "no node serves slot " + std::to_string(slot);
         }
