@@ -910,8 +910,16 @@ TEST_F(Conversation, releases_share_their_wait_for_a_connection) {
     EXPECT_EQ(time_to_send(ask({"PING"})), 100ms);
 }
 
-TEST_F(Conversation, a_release_waits_only_100_ms_within_five_connect_timeouts_of_a_time_out) {
-    for (const auto& [ago, waits] : {std::pair{4999ms, 100ms}, {5000ms, 500ms}}) {
+TEST_F(Conversation, a_refused_login_does_not_shorten_the_wait_of_a_release_even_if_it_took_long) {
+    there.client_answers["INFO"] = "-ERR max number of clients reached\r\n";
+    there.delay = 600ms;
+    ASSERT_TRUE(wait(ask({"PING"})));
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*ask_to_release(), bell, in(500ms)); }), 500ms);
+}
+
+TEST_F(Conversation, after_a_time_out_a_release_waits_for_half_of_the_time_since_but_at_least_100_ms) {
+    for (const auto& [ago, waits] : {std::pair{0ms, 100ms}, {600ms, 300ms}, {5000ms, 500ms}}) {
         start_over();
         there.connecting = stream::progress::pending;
         with->ready(in(5s));
