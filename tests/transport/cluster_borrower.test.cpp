@@ -109,6 +109,34 @@ TEST_F(ClusterBorrower, during_a_search_for_the_slot_map_only_those_wait_whose_m
     EXPECT_EQ(std::ranges::count(servers[1].heard, test::resp::argv{"CLUSTER", "SLOTS"}), 1);
 }
 
+// Otherwise each renewal at a healthy master would wait for a search, for as long as another shard is dead.
+TEST_F(ClusterBorrower, one_whole_search_clears_a_master_that_has_failed_even_if_others_keep_failing) {
+    const auto nodes = make_nodes();
+    std::string why;
+    std::optional<reply> refusal;
+    const auto find_master_within = [&](lease_clock::duration time) {
+        nodes->master_of(0, test::waiting_clock::now() + time, {}, why, refusal);
+    };
+    find_master_within(1s);
+    nodes->suspect();
+    std::vector<lease_clock::duration> waits;
+    for (std::size_t search = 0; search < 3; ++search) {
+        for (auto& each : servers) {
+            each.while_sending = [&] { // another thread
+                if (waits.size() == search) {
+                    nodes->suspect(nodes->at({"n", static_cast<std::uint16_t>(search == 0 ? 0 : 5)}));
+                    waits.push_back(test::time_taken_by([&] { find_master_within(10ms); }));
+                }
+            };
+        }
+        find_master_within(1s);
+    }
+    for (auto& each : servers) {
+        each.while_sending = nullptr;
+    }
+    EXPECT_EQ(waits, (std::vector<lease_clock::duration>{10ms, 10ms, 0ms}));
+}
+
 TEST_F(ClusterBorrower, those_that_have_no_slot_map_yet_leave_the_search_to_the_first) {
     const auto nodes = make_nodes();
     std::string why;

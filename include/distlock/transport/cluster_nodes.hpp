@@ -107,7 +107,7 @@ public:
     void suspect(const node& which) {
         const std::lock_guard guard{monitor_};
         is_stale_ = true;
-        suspects_.insert(&which);
+        cleared_by_[&which] = searches_ + (is_searching_ ? 2 : 1); // one that has begun may be too early
         ask_last(which);
     }
 
@@ -130,7 +130,7 @@ public:
         refusal.reset();
         std::unique_lock guard{monitor_};
         if (masters_[slot] != nullptr) {
-            if (is_searching_ ? !suspects_.contains(masters_[slot]) : !is_stale_) {
+            if (is_searching_ ? searches_ >= cleared_by_[masters_[slot]] : !is_stale_) {
                 return masters_[slot];
             }
             deadline = std::min(deadline, Clock::now() + longest_search_);
@@ -268,9 +268,6 @@ private:
             const auto* const before = masters_[slot];
             learn(found.ranges);
             failure_.reset();
-            if (!is_stale_) {
-                suspects_.clear();
-            }
             if (before == nullptr || masters_[slot] == before) {
                 // That node may be cut off, and out of date. So a majority takes turns; those that have failed stay at the end.
                 std::rotate(sources_.begin(), sources_.begin() + 1,
@@ -339,7 +336,8 @@ private:
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     bool is_stale_ = true;
-    std::set<const node*> suspects_; // have failed since the map was last beyond doubt
+    std::map<const node*, std::uint64_t>
+        cleared_by_; // a node that has failed is in doubt until so many searches have ended
     bool is_searching_ = false;
     map_search<Clock> search_;                                                 // used by the thread that is searching
     std::uint64_t searches_ = 0;                                               // how many have ended
