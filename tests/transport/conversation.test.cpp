@@ -1021,6 +1021,18 @@ TEST_F(Conversation, a_release_waits_for_the_next_connection_if_this_one_is_bein
     EXPECT_EQ(release->stream, 2U);
 }
 
+TEST_F(Conversation, releases_share_two_connect_timeouts_to_wait_for_the_end_of_a_connection_that_hangs) {
+    open_while_busy();
+    there.is_silent = true;
+    ask({"GET", "a"})->patience = 10s;
+    with->give_up(*ask({"SET", "k"}));
+    for (const auto waits : {2s, 0s}) {
+        const auto release = ask_to_release();
+        release->patience = 10s;
+        EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*release, bell, in(10s)); }), waits);
+    }
+}
+
 // ---- sending and receiving
 
 TEST_F(Conversation, a_command_that_could_not_be_sent_goes_over_the_next_connection) {
