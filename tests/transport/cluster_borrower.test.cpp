@@ -548,6 +548,20 @@ TEST_F(ClusterBorrower, nodes_that_have_left_are_asked_last_for_the_slot_map) {
     }
 }
 
+// Nothing else would: no command goes there any more. With a hundred waiters, ten replaced nodes would use up the files of the process.
+TEST_F(ClusterBorrower, closes_its_connections_to_a_node_that_has_left) {
+    ASSERT_TRUE(lock.block(del, no_deadline, {}, ec).is_integer(1));
+    ASSERT_EQ(servers[0].streams, 2);
+    lock.doubt_master();
+    ASSERT_TRUE(is_served());
+    EXPECT_EQ(servers[0].closes, 0);
+    master = 1;
+    lock.doubt_master();
+    ASSERT_TRUE(is_served());
+    EXPECT_EQ(servers[0].closes, 2);
+    EXPECT_EQ(servers[1].closes, 0);
+}
+
 TEST_F(ClusterBorrower, a_release_is_kept_for_as_long_as_the_cluster_is_down) {
     master = 5;
     servers[5].answer = [map = servers[0].answer](const test::resp::argv& words) {

@@ -324,6 +324,14 @@ private:
         const auto is_present = [&](const node* each) { return listed.contains(each) || !ever_listed_.contains(each); };
         departed_ = sources_.end() - std::stable_partition(sources_.begin(), sources_.end(), is_present);
         masters_ = std::move(masters);
+        // No command goes to a node that has left, so none would close its connections. Those in use stay: it may be getting a slot again (ASK).
+        std::for_each(sources_.end() - departed_, sources_.end(), [](const node* each) {
+            auto& its = each->to->here();
+            its.close_idle();
+            if (its.common.is_open() && its.common.backlog() == lease_clock::duration{}) {
+                its.common.drop(conversation<Clock>::any_stream);
+            }
+        });
     }
 
     const std::function<session(const node_address&)> reach_;
