@@ -750,6 +750,24 @@ TEST_F(Borrower, does_not_unblock_while_the_server_pauses_writes) {
     EXPECT_EQ(there.client_commands["UNBLOCK"], 0);
 }
 
+// The next wait may come after a restart, when another program has that ID.
+TEST_F(Borrower, has_an_abandoned_wait_closed_by_the_server_only_over_tcp) {
+    for (const auto& [path, seen_as, kills] : {std::tuple{"", "a:1", 1}, {"redis.sock", "redis.sock:0", 0}}) {
+        there = {};
+        answer_only_logins();
+        there.pauses_writes = true;
+        there.client_answers["INFO"] =
+            test::resp::encode(reply::string(std::string{"id=1 addr="} + seen_as + " laddr=b:1"));
+        transport waiter{std::make_shared<server_access<one_thread_clock>>(
+            session{{.path = path}, {.connections = 2}, std::make_shared<fake_source>(there)})};
+        for (int i = 0; i < 2; ++i) {
+            waiter.await(wait_for_call, in(100ms), ec);
+            ASSERT_EQ(ec, errc::unknown_outcome);
+        }
+        EXPECT_EQ(there.client_commands["KILL"], kills) << seen_as;
+    }
+}
+
 TEST_F(Borrower, an_attempt_to_unblock_is_not_made_up_for_later) {
     there.answer = [this](const argv&) {
         there.connecting = stream::progress::pending;

@@ -51,7 +51,7 @@ public:
         }
         if (idle_.empty()) {
             idle_.reserve(made_ + 1); // so that give_back() cannot fail
-            auto made = std::make_unique<conversation<Clock>>(to_);
+            auto made = std::make_unique<conversation<Clock>>(to_.for_waiting());
             ++made_;
             return made;
         }
