@@ -143,11 +143,10 @@ public:
         if (is_our_turn) {
             search(guard, slot, deadline, stop);
         }
-        if (failure_ && (is_our_turn || (masters_[slot] == nullptr && searches_ != searches))) {
-            why = "cannot get the slot map: " + failure_->why;
-            refusal = failure_->refusal;
-        } else if (masters_[slot] == nullptr && failure_) { // that failure may be long ago
-            why = "cannot get the slot map: no reply in time";
+        if (failure_ && (is_our_turn || masters_[slot] == nullptr)) {
+            const bool is_news = is_our_turn || searches_ != searches; // an earlier search may be long ago
+            why = "cannot get the slot map: " + (is_news ? failure_->why : "no reply in time");
+            refusal = is_news ? failure_->refusal : std::nullopt;
         } else if (masters_[slot] == nullptr) {
             why = "no node serves slot " + std::to_string(slot);
         }
@@ -319,19 +318,24 @@ private:
                 listed.insert(&find_or_add(replica));
             }
         }
-        // Nodes that have left the cluster may outnumber the others, and their addresses may be silent. So they are asked last.
         ever_listed_.insert(listed.begin(), listed.end());
-        const auto is_present = [&](const node* each) { return listed.contains(each) || !ever_listed_.contains(each); };
-        departed_ = sources_.end() - std::stable_partition(sources_.begin(), sources_.end(), is_present);
+        auto departed = sources_;
+        std::erase_if(departed,
+                      [&](const node* each) { return listed.contains(each) || !ever_listed_.contains(each); });
+        departed_ = std::ssize(departed);
         masters_ = std::move(masters);
-        // No command goes to a node that has left, so none would close its connections. Those in use stay: it may be getting a slot again (ASK).
-        std::for_each(sources_.end() - departed_, sources_.end(), [](const node* each) {
-            auto& its = each->to->here();
-            its.close_idle();
-            if (its.common.is_open() && its.common.backlog() == lease_clock::duration{}) {
-                its.common.drop(conversation<Clock>::any_stream);
-            }
-        });
+        for (const auto* const each : departed) {
+            ask_last(*each); // they may outnumber the others, and their addresses may be silent
+            close_unused(each->to->here());
+        }
+    }
+
+    /// No command goes to a node that has left, so none would close its connections. Those in use stay: it may be getting a slot again (ASK).
+    static void close_unused(connections<Clock>& which) {
+        which.close_idle();
+        if (which.common.is_open() && which.common.backlog() == lease_clock::duration{}) {
+            which.common.drop(conversation<Clock>::any_stream);
+        }
     }
 
     const std::function<session(const node_address&)> reach_;
@@ -344,8 +348,8 @@ private:
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     bool is_stale_ = true;
-    std::map<const node*, std::uint64_t>
-        cleared_by_; // a node that has failed is in doubt until so many searches have ended
+    // A node that has failed is in doubt until so many searches have ended.
+    std::map<const node*, std::uint64_t> cleared_by_;
     bool is_searching_ = false;
     map_search<Clock> search_;                                                 // used by the thread that is searching
     std::uint64_t searches_ = 0;                                               // how many have ended

@@ -127,8 +127,8 @@ public:
             return true;
         }
         auto whose = asked_.take(oldest);
-        if (asked_.empty() &&
-            (whose->takes_a_lock || whose->is_release)) { // a server that pauses writes answers others
+        // A server that pauses writes still answers other commands.
+        if (asked_.empty() && (whose->takes_a_lock || whose->is_release)) {
             abandoned_ = 0;
         }
         forget_releases(whose->sent_at);
