@@ -1033,6 +1033,24 @@ TEST_F(Conversation, releases_share_two_connect_timeouts_to_wait_for_the_end_of_
     }
 }
 
+// Far from the server, a backlog of refused releases keeps one under way all the time.
+TEST_F(Conversation, leaves_a_server_that_is_no_master_although_a_command_is_always_under_way) {
+    open();
+    waiting_clock::time += 1s;
+    there.answer = [](const argv&) { return "-READONLY You can't write against a read only replica.\r\n"; };
+    there.delay = 20ms;
+    const auto first = ask({"DEL", "a"});
+    there.answer = [](const argv&) { return ""; };
+    const auto second = ask({"DEL", "b"});
+    ASSERT_TRUE(wait(first));
+    there.answer = [](const argv&) { return "+OK\r\n"; };
+    const auto third = ask({"DEL", "c"});
+    there.answers[1] += "-READONLY You can't write against a read only replica.\r\n";
+    ASSERT_TRUE(wait(third));
+    EXPECT_TRUE(second->answer.is_error());
+    EXPECT_EQ(third->stream, 2U);
+}
+
 // ---- sending and receiving
 
 TEST_F(Conversation, a_command_that_could_not_be_sent_goes_over_the_next_connection) {
