@@ -34,7 +34,6 @@ public:
         const alone guard{*this};
         ++acquired;
         asked_at = lease_clock::now();
-        left_alone = asked_at - released_at;
         meanwhile();
         ec = stop.stop_requested() && !failure ? make_error_code(errc::cancelled) : failure;
         left = ec ? 0ns : lease;
@@ -55,7 +54,6 @@ public:
         const alone guard{*this};
         if (left > 0ns) {
             ++released;
-            released_at = lease_clock::now();
         }
         left = 0ns;
     }
@@ -88,8 +86,6 @@ public:
     int released = 0;
     bool extended = false;
     lease_clock::time_point asked_at{};
-    lease_clock::time_point released_at{};
-    lease_clock::duration left_alone{0};
 
 private:
     struct alone {
@@ -149,11 +145,12 @@ TEST_F(ProcessLock, leaves_the_lock_to_other_processes_for_a_while_when_its_run_
     const int before = counting_clock::waits;
     std::jthread next{[&] { const std::lock_guard guard{sharing}; }};
     ASSERT_TRUE(eventually([&] { return counting_clock::waits > before; }));
-    lease_clock::sleep_until(lock.asked_at + run);
+    lease_clock::sleep_until(lease_clock::now() + run);
+    const auto left_at = lease_clock::now(); // the pause begins with unlock(), however long that takes
     sharing.unlock();
     next.join();
     EXPECT_EQ(lock.acquired, 2);
-    EXPECT_GE(lock.left_alone, run / 10);
+    EXPECT_GE(lock.asked_at - left_at, run / 10);
 }
 
 TEST_F(ProcessLock, does_not_pass_on_what_has_less_than_half_left) {
