@@ -620,6 +620,71 @@ TEST_F(QuestionQueueOfASet, a_master_that_is_too_slow_for_the_old_releases_does_
     EXPECT_EQ(sent_after(false, true).size(), newest_first.size()) << "but the next master does";
 }
 
+class AfterAFailover : public QuestionQueueOfASet {
+protected:
+    static constexpr int old_releases = 1000;
+
+    AfterAFailover() {
+        for (int i = 0; i < old_releases; ++i) {
+            ask({"DEL", std::string(200, 'k')}, true);
+        }
+        answer_all(reply::integer(1));
+        break_stream();
+        all.note_login(true, false);
+    }
+    /// The new master answers a command every `each`, until `which` has its reply. Returns how many were ahead of it.
+    int answers_before(const handle& which, lease_clock::duration each) {
+        int count = -1;
+        for (; !which->is_settled() && count <= old_releases; ++count) {
+            while (!send().empty()) {
+            }
+            set_clock::time += each;
+            hear(reply::integer(0));
+        }
+        return count;
+    }
+};
+
+TEST_F(AfterAFailover, a_quick_master_gets_all_old_releases_before_the_next_command) {
+    EXPECT_EQ(answers_before(ask({"PING"}), 400us), old_releases);
+    EXPECT_TRUE(all.empty());
+}
+
+TEST_F(AfterAFailover, a_slow_master_gets_other_commands_in_between) {
+    const auto first = answers_before(attempt(), 10ms);
+    EXPECT_LT(first, 150);
+    EXPECT_TRUE(all.has_unsent());
+    EXPECT_TRUE(all.has_any_before({})) << "a watchdog has to come back for the rest";
+    const auto second = answers_before(attempt(), 10ms);
+    EXPECT_LT(second, 110) << "slow replies do not widen the window";
+    EXPECT_EQ(first + second + answer_all(reply::integer(0)), old_releases);
+    EXPECT_TRUE(all.empty());
+}
+
+TEST_F(AfterAFailover, quick_replies_double_the_window) {
+    const auto first_window = send().size();
+    EXPECT_EQ(send(), "");
+    while (all.oldest() != nullptr) {
+        hear(reply::integer(0));
+    }
+    EXPECT_EQ(send().size() / 1000, 2 * first_window / 1000);
+}
+
+TEST_F(AfterAFailover, a_new_release_does_not_wait_for_the_old_ones) {
+    const auto given_back = release();
+    send();
+    EXPECT_TRUE(given_back->is_sent());
+    EXPECT_TRUE(all.has_unsent());
+}
+
+TEST_F(AfterAFailover, the_rest_of_the_old_releases_goes_over_the_next_connection) {
+    const auto first = answers_before(attempt(), 10ms);
+    break_stream();
+    EXPECT_FALSE(all.empty());
+    all.note_login(false, false);
+    EXPECT_EQ(first + answer_all(reply::integer(0)), old_releases);
+}
+
 TEST_F(QuestionQueueOfASet, keeps_a_release_without_the_text_of_its_script) {
     const auto& script = protocol::line_script;
     const std::array<std::string_view, 4> words{"EVAL", script.text, "1", "k"};

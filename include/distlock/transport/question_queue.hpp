@@ -7,6 +7,7 @@
 #include "distlock/protocol/command.hpp"
 #include "distlock/protocol/server_errors.hpp"
 #include "distlock/reply.hpp"
+#include "distlock/transport/kept_releases.hpp"
 #include "distlock/transport/question.hpp"
 
 #include <algorithm>
@@ -45,12 +46,12 @@ public:
         : monitor_{monitor}
         , keeps_releases_{moves} {}
 
-    bool empty() const noexcept { return unsent_.empty() && asked_.empty() && !are_kept_in_doubt_; }
-    bool has_unsent() const noexcept { return !unsent_.empty() || !refused_.empty(); }
+    bool empty() const noexcept { return unsent_.empty() && asked_.empty() && !kept_.are_pending(); }
+    bool has_unsent() const noexcept { return !unsent_.empty() || !refused_.empty() || kept_.is_repeating(); }
     /// True if there is one from before `when`, or a release that the server has refused for now, or may not know.
     bool has_any_before(time_point when) const noexcept {
         const auto is_old = [when](const question_type* first) { return first != nullptr && first->asked_at < when; };
-        return !refused_.empty() || are_kept_in_doubt_ || is_old(unsent_.first()) || is_old(asked_.first());
+        return !refused_.empty() || kept_.are_pending() || is_old(unsent_.first()) || is_old(asked_.first());
     }
     void add(handle one) noexcept {
         one->asked_at = Clock::now();
@@ -81,17 +82,10 @@ public:
     /// True if some releases were carried out that a next master may not know.
     bool has_kept() const noexcept { return !kept_.empty(); }
 
-    /// Called after each login. Another server may not know the latest releases, so it gets them first. The newest go ahead, because
-    /// its replication has most likely missed those.
+    /// Called after each login.
     void note_login(bool is_another_server, bool forbids_hashes) noexcept {
         shares_texts_ = shares_texts_ && !forbids_hashes;
-        are_kept_in_doubt_ = false;
-        if (is_another_server) {
-            while (!kept_.empty()) {
-                unsent_.push_front(kept_.take_first());
-            }
-            kept_count_ = 0;
-        }
+        kept_.note_login(is_another_server);
     }
 
     /// Returns what has to be sent now; empty if there is nothing. `only_releases`: everything else has to wait. `no_scripts`: why the server runs no
@@ -133,7 +127,8 @@ public:
         if (asked_.empty() && (whose->takes_a_lock || whose->is_release)) {
             abandoned_ = 0;
         }
-        forget_releases(whose->sent_at);
+        kept_.note_answered(*whose, now);
+        kept_.forget(whose->sent_at);
         if (!whose->was_sent_by_hash) {
             std::erase(texts_under_way_, whose->script);
             was_text_refused_ = was_text_refused_ || (whose->script != nullptr && whose->coming.is_error());
@@ -173,7 +168,7 @@ public:
             whose->settle({}, nullptr, monitor_);
             whose->asked_at = now;
             whose->octets.shrink_to_fit();
-            keep(std::move(whose));
+            kept_.keep(std::move(whose));
         } else {
             settle(std::move(whose), {}, nullptr);
         }
@@ -230,7 +225,7 @@ public:
             note_abandoned(*each);
             if (each->was_kept && !by_server) {
                 // The old releases of all clients may be what makes the new master so slow. To send them again and again would keep it that way.
-                keep(std::move(each));
+                kept_.keep(std::move(each));
             } else if (each->is_release && !(by_server && is_cut_too_often(*each))) {
                 // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
                 each->settle(ec, why, monitor_);
@@ -243,7 +238,7 @@ public:
             }
             ec = is_nonsense ? make_error_code(errc::unknown_outcome) : ec;
         }
-        are_kept_in_doubt_ = !kept_.empty();
+        kept_.lose_stream();
         releases.append(std::move(unsent_));
         unsent_ = std::move(releases);
         return has_unanswered;
@@ -320,31 +315,6 @@ private:
         which->was_freed.store(true, std::memory_order_release);
     }
 
-    /// Keeps a release for the next master.
-    void keep(handle release) noexcept {
-        release->was_kept = true;
-        release->sent_at = {};
-        ++kept_count_;
-        kept_.push_back(std::move(release));
-    }
-
-    /// Forgets releases that every server has heard of by now. Replicas are seconds behind at most, as a rule. But a master that is cut off from
-    /// them goes on answering until the sentinels replace it: for 30 s by default (down-after-milliseconds in sentinel.conf).
-    /// Only the time until `alive_at` counts, when the master was still working: the sentinels may take minutes to replace one that has failed.
-    void forget_releases(time_point alive_at) noexcept {
-        constexpr std::chrono::seconds usual_lag{5};
-        constexpr std::chrono::minutes longest_lag{1};
-        constexpr std::size_t most = 10'000; // every command has to wait behind them after a failover
-        while (!kept_.empty()) {
-            const auto age = alive_at - kept_.first()->asked_at;
-            if (age <= longest_lag && kept_count_ <= (age <= usual_lag ? most : most / 10)) {
-                break;
-            }
-            --kept_count_;
-            settle(kept_.take_first(), {}, nullptr);
-        }
-    }
-
     static reply copy_of(const reply& answer) noexcept {
         try {
             return answer;
@@ -382,6 +352,13 @@ private:
         }
     }
 
+    /// A release is never held back, because its caller may not stay to send it.
+    bool may_send_next(bool only_releases) const noexcept {
+        const auto* const next = unsent_.first();
+        return next != nullptr && (only_releases || next->is_release ||
+                                   !(kept_.go_first(moved_at_) || (next->takes_a_lock && is_far_behind())));
+    }
+
     /// Joins unsent commands, so that they are sent together. Not too many, because even a slow network has to take them within one time-out.
     void fill(std::uint64_t stream, bool only_releases, const std::string& no_scripts) noexcept {
         out_.clear();
@@ -393,11 +370,8 @@ private:
         }
         chain<question_type> waiting;
         constexpr std::size_t enough = 65'536;
-        while (!unsent_.empty() && out_.size() < enough) {
-            if (!only_releases && unsent_.first()->takes_a_lock && is_far_behind()) {
-                break;
-            }
-            auto next = unsent_.take_first();
+        while (out_.size() < enough && (kept_.has_next() || may_send_next(only_releases))) {
+            auto next = kept_.has_next() ? kept_.take_next() : unsent_.take_first();
             if (only_releases && (!next->is_release || next->cuts > 0)) { // only a real server's cuts should count
                 waiting.push_back(std::move(next));
                 continue;
@@ -414,6 +388,7 @@ private:
                 continue;
             }
             next->note_sent(moved_at_, stream);
+            kept_.note_sent(*next);
             next->was_sent_early = only_releases;
             asked_.push_back(std::move(next));
         }
@@ -435,10 +410,8 @@ private:
     bool was_text_refused_ = false; // since the server last had answered everything
     bool may_have_sleepers_ = false;
     bool keeps_releases_;
-    chain<question_type> kept_; // carried out, but maybe unknown to the next master
-    std::size_t kept_count_ = 0;
-    bool are_kept_in_doubt_ = false; // there has been no login since their connection broke
-    std::string out_;                // what is being sent; `gone_` octets of it have been
+    kept_releases<Clock> kept_;
+    std::string out_; // what is being sent; `gone_` octets of it have been
     std::size_t gone_ = 0;
     time_point moved_at_{};
     time_point refused_at_{};
