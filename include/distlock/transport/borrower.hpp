@@ -172,7 +172,6 @@ public:
         auto& over = common();
         auto answer = finish_over(over, asked, deadline, ec);
         open_attempt_ = asked->takes_a_lock && ec ? asked : nullptr;
-        std::erase(spare_, open_attempt_); // its undo refers to it
         if (asked->is_settled() && asked->stream != 0 && std::exchange(stream_, asked->stream) != asked->stream) {
             address_ = over.address();
         }
@@ -391,7 +390,7 @@ private:
             reason_ = asked->is_release && has_failed() ? common().last_error() : "no reply in time";
         }
         constexpr std::size_t most = 4;
-        if (spare_.size() < most) {
+        if (spare_.size() < most && !(ec && asked->takes_a_lock)) { // an undo may refer to a failed attempt
             spare_.push_back(asked);
         }
         return answer;
