@@ -55,6 +55,25 @@ using task = asio::awaitable<void>;
 const std::error_code aborted = detail::net_error{asio::error::operation_aborted};
 using callback = std::function<void(std::error_code)>; // one type for all, so that each operation is compiled only once
 
+// Each pair of braces would make one string of two unrelated things.
+template <class Pool, class Second>
+constexpr bool takes_in_braces = requires(asio::io_context& io, Second second) {
+    Pool{io, {"redis://a", second}};
+};
+template <class Pool>
+constexpr bool takes_a_list_of_hosts_and_ports = requires(asio::io_context& io) {
+    Pool{io, {{"a", 6379}, {"b", 6379}}};
+};
+template <class Pool>
+constexpr bool takes_sentinels_with_ports = requires(asio::io_context& io) {
+    Pool{io, {{"a", 26379}, {"b", 26379}}, "master"};
+};
+static_assert(takes_in_braces<asio_cluster_pool, const char (&)[10]>);
+static_assert(!takes_in_braces<asio_pool, const char (&)[10]>);
+static_assert(!takes_in_braces<asio_pool, unsigned short>);
+static_assert(!takes_a_list_of_hosts_and_ports<asio_cluster_pool>);
+static_assert(!takes_sentinels_with_ports<asio_pool>);
+
 class asio_test : public test::server_test {
 protected:
     /// Runs the loop until nothing is left to be done.

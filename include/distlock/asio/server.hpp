@@ -20,6 +20,19 @@
 
 namespace distlock::detail {
 
+/// Makes an object that is used on fibers. It is also destroyed on a fiber, because its destructor may wait.
+template <class T, class... Arguments>
+std::shared_ptr<T> make_on(const std::shared_ptr<fibers>& where, Arguments&&... arguments) {
+    return {new T{std::forward<Arguments>(arguments)...}, [kept = where](T* old) mutable {
+                const auto on = std::move(kept); // a weak_ptr keeps this function alive, maybe beyond the context
+                if (const auto* const me = fiber::current(); me != nullptr && &me->among() == on.get()) {
+                    delete old;
+                } else {
+                    on->start([old] { delete old; });
+                }
+            }};
+}
+
 /// A connection to one server, or to the master that sentinels name.
 class asio_connection : public basic_hiredis_connection<fiber_clock> {
     using base = basic_hiredis_connection<fiber_clock>;

@@ -32,19 +32,6 @@
 
 namespace distlock::detail {
 
-/// Makes an object that is used on fibers. It is also destroyed on a fiber, because its destructor may wait.
-template <class T, class... Arguments>
-std::shared_ptr<T> make_on(const std::shared_ptr<fibers>& where, Arguments&&... arguments) {
-    return {new T{std::forward<Arguments>(arguments)...}, [kept = where](T* old) mutable {
-                const auto on = std::move(kept); // a weak_ptr keeps this function alive, maybe beyond the context
-                if (const auto* const me = fiber::current(); me != nullptr && &me->among() == on.get()) {
-                    delete old;
-                } else {
-                    on->start([old] { delete old; });
-                }
-            }};
-}
-
 /// What the program knows of its lock. It changes only in the program's own calls and handlers, which may outlive the lock's context.
 struct asio_view {
     std::uint64_t known = 0; // the attempt whose lease the program has heard of, and has not released
