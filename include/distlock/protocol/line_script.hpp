@@ -209,11 +209,12 @@ local function must_wait() return not ours and (holders >= limit or waiter(0)) e
 for i = 1, #KEYS, step do
   waiting, asked = KEYS[i + 1], KEYS[i + 2]
   look_at(i)
-  -- Clients that poll with SET NX need a chance too. So once a second, the first in the line does not get the lock when it is called, but
-  -- leaves it free for 25 ms. Then 'free' is that time with a minus. The next second only begins with the next call, so nobody gives way twice.
-  -- A call lasts for a second at most. Anything longer is a lease, whose question a proxy has sent twice.
+  -- Clients that poll with SET NX need a chance too. So once a second, the first in the line does not get the lock when its turn comes, but
+  -- leaves it free for 25 ms. Then 'free' is that time with a minus. The next second only begins with the next turn, so nobody gives way twice.
+  -- A call lasts for a second at most. Anything longer is a lease, whose question a proxy has sent twice. After a min_hold there is no call.
   local yields = false
-  if ours and holders == alone and waited >= 0 and #KEYS == step and call('pttl', lock) <= 1000 then
+  if waited >= 0 and #KEYS == step and
+      (ours and holders == alone and call('pttl', lock) <= 1000 or holders == 0 and limit == 1 and waiter(0) == token) then
     local last = tonumber(call('hget', asked, 'free') or -1)
     yields = last >= 0 and now - last > 1000
     if yields or last < 0 then
@@ -303,6 +304,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "05590308d879ebd7bc6580b3c8730b93eba93abc"};
+inline constexpr script line_script{line_text.text(), "227699da7b298cced143d939783f3886178dc2cf"};
 
 } // namespace distlock::protocol

@@ -190,6 +190,24 @@ TEST_F(LineInAGap, the_first_in_line_gives_way_only_once) {
     EXPECT_EQ(ask(me), 0);
 }
 
+TEST_F(Line, leaves_a_gap_once_a_second_if_each_turn_ends_with_a_min_hold) {
+    ask(me);
+    int gaps = 0;
+    for (int turn = 0; turn < 9; ++turn) {
+        const auto& next = turn % 2 == 0 ? other : me;
+        run_line("release", turn % 2 == 0 ? me : other, "400");
+        ASSERT_GT(ask(next), 0);
+        redis_.advance(401'000);
+        if (ask(next) == 25) {
+            ++gaps;
+            EXPECT_TRUE(simulated_.run({"GET", "k"}).is_nil());
+            redis_.advance(25'000);
+            ASSERT_EQ(ask(next), 0);
+        }
+    }
+    EXPECT_EQ(gaps, 2);
+}
+
 TEST_F(Line, an_owner_does_not_give_way_if_its_question_arrives_again) {
     for (int i = 0; i < 4; ++i) {
         EXPECT_EQ(ask(me), 0);

@@ -69,7 +69,9 @@ void line_model::admit(const std::string& asking) {
 std::optional<std::int64_t> line_model::ask(const question& q) {
     const bool is_alone = alone_ && find(q.token) == 1;
     bool yields = false;
-    if (is_alone && q.waits() && !q.several && left() <= 1000 && (free_.value_or(-1) < 0 || now_ - *free_ > 1000)) {
+    const bool is_its_turn = (is_alone && left() <= 1000) ||
+                             (holders_.empty() && q.limit == 1 && !line_.empty() && line_.front().token == q.token);
+    if (is_its_turn && q.waits() && !q.several && (free_.value_or(-1) < 0 || now_ - *free_ > 1000)) {
         yields = free_.value_or(-1) >= 0;
         free_ = yields ? -now_ : now_;
         free_ends_ = now_ + 2500;
