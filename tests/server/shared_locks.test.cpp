@@ -275,6 +275,25 @@ TEST_F(SharedLocksOfAGuest, a_release_without_pttl_keeps_no_key_beyond_the_min_h
     }
 }
 
+TEST_F(SharedLocksOfAGuest, a_writer_with_a_min_hold_is_released_without_time) {
+    read_write_lock lasting{guest, "k", {.ttl = 1min, .min_hold = 30s}};
+    change_rights("-time");
+    lasting.lock();
+    EXPECT_EQ(lasting.release(ec), release_outcome::released);
+    EXPECT_GT(number({"PTTL", "k"}), 0);
+    EXPECT_LE(number({"PTTL", "k"}), 30'000);
+}
+
+TEST_F(SharedLocksOfAGuest, a_reader_hears_that_its_release_needs_time) {
+    read_write_lock lasting{guest, "k", {.ttl = 1min, .min_hold = 30s}};
+    lasting.lock_shared();
+    change_rights("-time");
+    lasting.release(ec);
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_TRUE(protocol::forbids_a_step(lasting.last_error())) << lasting.last_error();
+    change_rights("+time");
+}
+
 TEST_F(SharedLocksOfAGuest, a_release_without_pexpire_leaves_the_line_as_it_is) {
     multi_lock both{guest, {"a", "b"}, ten_seconds};
     both.lock();

@@ -26,9 +26,10 @@ namespace distlock::protocol {
 inline constexpr char line_source[] = R"(
 local op, token, ms = ARGV[1], ARGV[2], tonumber(ARGV[3])
 local call, pcall_ = redis.call, redis.pcall
-local time = call('time')
-local us = time[1] * 1000000 + time[2]
-local now = math.floor(us / 1000)
+-- A writer may have got its lock without the right to TIME. Then `now` is nil, and its release does without.
+local time = (op == 'release' and pcall_ or call)('time')
+local us = time[1] and time[1] * 1000000 + time[2]
+local now = us and math.floor(us / 1000)
 local alone, any_token = math.huge, ('%x'):rep(32)
 local fenced = ARGV[#ARGV] == 'fenced'
 local step = (op == 'ask' and 3 or 1) + (fenced and 1 or 0)
@@ -42,6 +43,7 @@ local function look_at(i)
   held = pcall_('get', lock)
   holders, ours = held and alone or 0, held == token
   if type(held) == 'table' then
+    if not now then call('time') end
     -- Our zsets hold tokens with times in ms, and expire. Any other key belongs to another program: leave it alone, and fail with the error of
     -- GET. A release goes on, because it may have more locks to free. But the holder of a single lock has to hear if ZRANGE is forbidden.
     local first = pcall_('zrange', lock, 0, 0, 'withscores')
@@ -304,6 +306,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "227699da7b298cced143d939783f3886178dc2cf"};
+inline constexpr script line_script{line_text.text(), "ac8507c55531c5993acf24dd9fa706a2da5c51bf"};
 
 } // namespace distlock::protocol
