@@ -346,6 +346,43 @@ TEST_F(ClusterBorrower, calls_that_last_less_than_four_round_trips_follow_a_fail
     EXPECT_LE(failures, 3);
 }
 
+/// The master has failed to accept a connection.
+class ClusterBorrowerConnectingAgain : public ClusterBorrower {
+protected:
+    ClusterBorrowerConnectingAgain() {
+        master = 4;
+        servers[4].connecting = stream::progress::pending;
+        EXPECT_FALSE(is_served());
+    }
+};
+
+TEST_F(ClusterBorrowerConnectingAgain, turns_to_a_successor_without_waiting_for_the_time_out) {
+    servers[4].while_connecting = [&] { master = 5; };
+    EXPECT_LE(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 600ms);
+    servers[4].connecting = stream::progress::connected;
+    master = 4;
+    lock.doubt_master();
+    EXPECT_TRUE(is_served());
+    EXPECT_EQ(std::ranges::count(servers[4].heard, test::resp::argv{"DEL", "k"}), 1) << "the first was withdrawn";
+}
+
+TEST_F(ClusterBorrowerConnectingAgain, stays_with_a_master_that_is_only_slow) {
+    servers[4].connecting = stream::progress::connected;
+    servers[4].delay = 900ms;
+    EXPECT_TRUE(is_served());
+    EXPECT_EQ(servers[4].streams, 1);
+}
+
+TEST_F(ClusterBorrowerConnectingAgain, still_obeys_a_deadline_and_a_stop) {
+    EXPECT_LE(test::time_taken_by([&] { lock.execute(del, test::waiting_clock::now() + 300ms, ec); }), 300ms);
+    std::stop_source stop;
+    const auto token = stop.get_token();
+    lock.obey(&token);
+    servers[4].while_connecting = [&] { stop.request_stop(); };
+    EXPECT_LE(test::time_taken_by([&] { EXPECT_FALSE(is_served()); }), 100ms);
+    lock.obey(nullptr);
+}
+
 TEST_F(ClusterBorrower, asks_a_replica_if_the_only_master_has_failed) {
     seed_count = 1;
     transport shared{std::make_shared<transport::nodes>([this] { return make_nodes(); })};

@@ -138,8 +138,7 @@ public:
     handle start(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         ec.clear();
         auto asked = ask(argv, deadline);
-        if (!until_stop(deadline, stop(), {},
-                        [&](time_point until) { return common().wait_until_sent(*asked, bell_, until); })) {
+        if (!wait_until_sent(asked, deadline)) {
             common().give_up(*asked);
         }
         if (asked->is_settled() && asked->stream == 0) {
@@ -164,6 +163,11 @@ public:
         auto asked = write_release(argv);
         common().ask(asked, {});
         return asked;
+    }
+    /// Returns false if the command still waits for a connection at the deadline, or when a stop is requested.
+    bool wait_until_sent(const handle& asked, time_point deadline) {
+        return until_stop(deadline, stop(), {},
+                          [&](time_point until) { return common().wait_until_sent(*asked, bell_, until); });
     }
     /// Returns false if the reply has not arrived by `until`. The command goes on all the same, until finish() or give_up().
     bool wait_for(const handle& asked, time_point until) { return common().wait(*asked, bell_, until); }
