@@ -6,6 +6,7 @@
 #include <gtest/gtest.h>
 
 #include <dlfcn.h>
+#include <pthread.h>
 
 #include <memory>
 
@@ -33,11 +34,46 @@ TEST(ProcessMark, is_out_of_date_in_each_child_until_it_is_renewed) {
 }
 
 TEST(ProcessMark, is_out_of_date_for_a_plugin_that_first_runs_in_the_child) {
-    void* const plugin = ::dlopen(DISTLOCK_PLUGIN, RTLD_NOW);
-    ASSERT_NE(plugin, nullptr);
-    const auto value_of = reinterpret_cast<int (*)(per_process<int>&)>(::dlsym(plugin, "value_in_plugin"));
     per_process<int> number{[made = 0]() mutable { return std::make_unique<int>(++made); }};
-    EXPECT_EQ(in_a_fork([&] { return value_of(number); }), 2) << "the child has to make an object of its own";
+    const auto child = [&] {
+        void* const plugin = ::dlopen(DISTLOCK_PLUGIN, RTLD_NOW);
+        return reinterpret_cast<int (*)(per_process<int>&)>(::dlsym(plugin, "value_in_plugin"))(number);
+    };
+    EXPECT_EQ(in_a_fork(child), 2) << "the child has to make an object of its own";
+}
+
+// These handlers are registered before the library's. So they run after its first one, and before its last.
+void (*during_a_fork)() = nullptr;
+[[gnu::constructor(101)]] void register_early_handlers() {
+    const auto handler = [] {
+        if (during_a_fork != nullptr) {
+            during_a_fork();
+        }
+    };
+    ::pthread_atfork(nullptr, handler, handler);
+}
+
+TEST(ProcessMark, is_right_in_fork_handlers_that_run_before_ours) {
+    static const process_mark old;
+    static process_mark fresh;
+    static bool was_current = false;
+    during_a_fork = [] {
+        was_current = old.is_current();
+        fresh.renew();
+    };
+    EXPECT_EQ(in_a_fork([] { return was_current ? 1 : fresh.is_current() ? 0 : 2; }), 0);
+    during_a_fork = nullptr;
+    EXPECT_TRUE(was_current);
+    EXPECT_TRUE(fresh.is_current());
+}
+
+// To begin at the first use would be a race with another thread's fork().
+TEST(ProcessMark, forks_are_counted_from_the_time_of_loading) {
+    const auto child = [] {
+        void* const plugin = ::dlopen(DISTLOCK_PLUGIN, RTLD_NOW);
+        return in_a_fork(reinterpret_cast<int (*)()>(::dlsym(plugin, "forks_in_plugin")));
+    };
+    EXPECT_GT(in_a_fork(child), 0);
 }
 
 } // namespace

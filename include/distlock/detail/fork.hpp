@@ -2,11 +2,44 @@
 #pragma once
 
 #include <pthread.h>
+#include <unistd.h>
 
 #include <atomic>
 #include <cstdint>
 
 namespace distlock::detail {
+
+/// Counts the forks that have led to this process. It is the only mutable global that the library's threads share.
+class fork_counter {
+public:
+    static const fork_counter& it() noexcept {
+        static fork_counter one;
+        [[maybe_unused]] static const int registered = ::pthread_atfork(
+            [] {
+                one.parent_ = ::getpid();
+                ++one.state_;
+            },
+            [] { --one.state_; }, [] { one.state_ = (one.state_ / one_fork + 1) * one_fork; });
+        return one;
+    }
+
+    /// A child runs the handlers of pthread_atfork() in the order of their registration (POSIX), so the program's own may come before ours.
+    std::uint64_t count() const noexcept {
+        const std::uint64_t state = state_;
+        const bool is_uncounted_child = state % one_fork != 0 && ::getpid() != parent_;
+        return state / one_fork + (is_uncounted_child ? 1 : 0);
+    }
+
+private:
+    static constexpr std::uint64_t one_fork = std::uint64_t{1} << 32U;
+
+    std::atomic<std::uint64_t> state_{0}; // `one_fork` for each that is counted, and 1 for each that is under way
+    std::atomic<::pid_t> parent_{0};
+};
+
+/// Registers the handlers when the program starts. Later, another thread might fork in the middle of that, and its child would wait for ever for
+/// the initialisation to end.
+inline const fork_counter& counts_from_the_start = fork_counter::it();
 
 /// Tells one process from its forked children. A lease or a socket stores the mark when it is created, and can tell from it whether it belongs to
 /// this process. That costs nothing, while getpid is a system call.
@@ -29,23 +62,13 @@ public:
     ~process_mark() = default;
 
     /// False in a child that was forked after the mark was made.
-    bool is_current() const noexcept { return counter_->load(std::memory_order_relaxed) == forks_; }
+    bool is_current() const noexcept { return counter_->count() == forks_; }
     /// Makes it the mark of this process.
-    void renew() noexcept { forks_ = counter_->load(std::memory_order_relaxed); }
+    void renew() noexcept { forks_ = counter_->count(); }
 
 private:
-    using counter = std::atomic<std::uint64_t>;
-
-    /// The only mutable global that the library's threads share.
-    static const counter& forks_so_far() noexcept {
-        static counter forks{0};
-        [[maybe_unused]] static const int registered =
-            ::pthread_atfork(nullptr, nullptr, [] { forks.fetch_add(1, std::memory_order_relaxed); });
-        return forks;
-    }
-
-    const counter* counter_ = &forks_so_far();
-    counter forks_{counter_->load(std::memory_order_relaxed)};
+    const fork_counter* counter_ = &fork_counter::it();
+    std::atomic<std::uint64_t> forks_{counter_->count()};
 };
 
 } // namespace distlock::detail

@@ -14,3 +14,7 @@ extern "C" __attribute__((visibility("default"))) bool may_call_in_plugin(distlo
     std::error_code ec;
     return static_cast<bool>(distlock::detail::sole_user::call{of, ec});
 }
+
+extern "C" __attribute__((visibility("default"))) int forks_in_plugin() {
+    return static_cast<int>(distlock::detail::fork_counter::it().count());
+}
