@@ -149,6 +149,14 @@ TEST_F(Fork, a_child_does_not_read_the_answer_to_its_parents_unlock_or_tell_of_i
     EXPECT_EQ(lock->last_release(), release_outcome::released);
 }
 
+TEST_F(Fork, a_child_gets_a_stopped_token_for_the_lease_of_its_parent) {
+    EXPECT_EQ(in_a_fork([this] { return lock->stop_token().stop_requested() ? 0 : 1; }), 0);
+    EXPECT_FALSE(lock->stop_token().stop_requested());
+    redis.expect(del(same_as(token))).answers(yes());
+    lock->release();
+    EXPECT_EQ(in_a_fork([this] { return lock->stop_token().stop_requested() ? 1 : 0; }), 0);
+}
+
 TEST_F(Fork, a_child_is_told_of_no_loss_of_its_parents) {
     manual_clock::advance(1h);
     const int status = in_a_fork([this] {
