@@ -1,6 +1,15 @@
 // SPDX-License-Identifier: MIT
 //
 // The compiled part of mutex.hpp: C++20 behind a C interface. With DISTLOCK_WITH_OPENSSL it supports TLS, and needs libssl and libcrypto.
+
+// The linker hides a symbol if any object file does. So a static library must not hide the error category, or the codes that a user's shared library
+// throws would equal none of the program's.
+#ifdef DISTLOCK_STATIC_LIBRARY
+#pragma GCC visibility push(default)
+#include "distlock/error.hpp"
+#pragma GCC visibility pop
+#endif
+
 #include "distlock/mutex.hpp"
 
 #include "distlock/clock.hpp"
@@ -10,7 +19,6 @@
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/per_process.hpp"
 #include "distlock/endpoint.hpp"
-#include "distlock/error.hpp"
 #include "distlock/hiredis.hpp"
 #include "distlock/lock_options.hpp"
 #include "distlock/observer.hpp"
