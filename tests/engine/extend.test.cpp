@@ -215,6 +215,22 @@ TEST_F(Extend, the_exchange_ends_with_the_lease) {
     expect_release();
 }
 
+TEST_F(Extend, the_exchange_ends_with_a_shortened_lease_too) {
+    const auto stop = lock.stop_token();
+    redis.expect(extend_to("200", same_as(token))).times_out();
+    EXPECT_FALSE(lock.extend(200ms, ec));
+    EXPECT_EQ(manual_clock::now(), at(196ms));
+    EXPECT_TRUE(stop.stop_requested());
+    expect_release();
+}
+
+TEST_F(Extend, to_a_moment_still_waits_for_the_answer) {
+    redis.expect(extend_to("1", same_as(token))).answers(yes());
+    EXPECT_FALSE(lock.extend(1ms));
+    EXPECT_EQ(redis.calls().back().deadline, at(100ms));
+    expect_release();
+}
+
 TEST_F(Extend, case_63_goes_by_its_text_where_the_script_is_not_known) {
     redis.expect(extend_to("10000", same_as(token))).answers(no_script());
     auto text = by_text(protocol::exclusive::extend_script, same_as(token));

@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
+#include "distlock/detail/exchange_time.hpp"
 #include "distlock/engine/exchange.hpp"
 #include "distlock/engine/hold.hpp"
 #include "distlock/engine/lease.hpp"
@@ -40,9 +41,11 @@ public:
             const bool shortens = validity(sent, ttl) < hold_.valid_until();
             write(command, std::max(ttl, std::chrono::ceil<milliseconds>(lease_.min_hold_ends() - sent)), shortens);
             auto before = hold_.begin_extension(sent, ttl);
+            // The watchdog is paused, so we have to be back when a shortened lease ends, and tell the loss.
+            const auto deadline = std::min(before, std::max(hold_.valid_until(), sent + shortest_exchange));
             reply answer;
             try {
-                answer = server_.call(command, std::max(before, sent), ec);
+                answer = server_.call(command, std::max(deadline, sent), ec);
             } catch (...) { // maybe after the command was sent
                 hold_.extension_unknown(sent, ttl);
                 throw;
