@@ -155,6 +155,17 @@ TEST_F(Ballot, is_more_patient_if_most_masters_miss_a_round_while_they_answer_ea
     }
 }
 
+TEST_F(Ballot, is_more_patient_if_an_extension_depends_on_a_slow_master) {
+    std::array<busy_master, 3> all;
+    all[0].answers(done);
+    all[1].answers(no_key);
+    const auto shared = waiting(patience);
+    detail::ballot<busy_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, shared};
+    over.ask(extension, manual_clock::now() + 10s, ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(shared->at(manual_clock::now()), 500ms);
+}
+
 TEST_F(Ballot, does_not_take_a_master_that_refuses_for_a_slow_one) {
     std::array<busy_master, 3> all;
     all[0].answers(ok);

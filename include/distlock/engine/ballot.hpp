@@ -264,7 +264,10 @@ private:
             each.end_voting(took);
         }
         const auto yes = votes_.count(vote::state::yes);
-        if (const auto answers = yes + votes_.count(vote::state::no); answers >= votes_.needed()) {
+        const auto no = votes_.count(vote::state::no);
+        // An extension whose votes are split still needs the slow masters.
+        const auto answers = protocol::redlock::extends(*command_) ? std::max(yes, no) : yes + no;
+        if (answers >= votes_.needed()) {
             latest_round_ = took;
             missed_since_ = time_point::max();
             of_quorum_->answered(begun_ + took);
