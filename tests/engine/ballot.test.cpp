@@ -64,6 +64,14 @@ TEST_F(Ballot, lets_a_master_rest_only_if_the_others_are_a_quorum) {
     EXPECT_EQ(c.commands.size(), 1U);
 }
 
+TEST_F(Ballot, lets_a_master_rest_that_has_refused_another_round_meanwhile) {
+    ballot->begin(extension, manual_clock::now() + 1s);
+    c.is_resting = true;
+    ballot->go_on();
+    EXPECT_EQ(a.commands.size(), 1U);
+    EXPECT_EQ(c.commands.size(), 0U);
+}
+
 TEST_F(Ballot, asks_all_masters_and_ends_when_most_agree) {
     a.answers(ok, 10ms);
     b.answers(ok, 30ms);

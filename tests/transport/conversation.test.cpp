@@ -758,6 +758,18 @@ TEST_F(Conversation, with_tls_each_attempt_to_connect_gets_twice_the_time_up_to_
     }
 }
 
+TEST_F(Conversation, with_tls_it_rests_after_failed_handshakes_but_not_after_time_outs) {
+    for (const auto how : {stream::progress::failed, stream::progress::pending}) {
+        const auto source = std::make_shared<fake_source>(there);
+        with = std::make_unique<talk>(session{{}, {.tls = source}, source});
+        there.connecting = how;
+        with->ready(in(1min));
+        waiting_clock::time += 200ms;
+        with->ready(in(1min));
+        EXPECT_EQ(with->rests(), how == stream::progress::failed);
+    }
+}
+
 TEST_F(Conversation, a_release_waits_for_two_connect_timeouts_at_most_even_if_tls_has_raised_the_limit) {
     const auto source = std::make_shared<fake_source>(there);
     with = std::make_unique<talk>(session{{}, {.tls = source}, source});

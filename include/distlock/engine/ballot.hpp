@@ -84,7 +84,7 @@ public:
         stage_ = stage::voting;
         set_patience(of_quorum_->at(begun_));
         const auto others = std::ranges::count_if(masters_, [](auto& each) { return !each.wants_rest(); });
-        const bool may_rest = others < std::ssize(masters_) && std::cmp_greater_equal(others, votes_.needed());
+        const bool may_rest = std::cmp_greater_equal(others, votes_.needed());
         for (auto& each : masters_) {
             each.begin(command, may_rest, begun_ + (std::max(deadline, begun_) - begun_) / 2);
         }

@@ -66,7 +66,7 @@ public:
     /// master that may have been replaced.
     void begin(const protocol::command& command, bool may_rest = false, time_point sure_by = {}) {
         sure_by_ = sure_by;
-        rests_ = may_rest && wants_rest();
+        may_rest_ = may_rest;
         if (entrusts && protocol::redlock::grants(command)) {
             // The connection has the releases of our earlier tokens. A master that stays away must not be owed those of all later ones too.
             vote_.may_hold = false;
@@ -210,7 +210,8 @@ private:
         if (is_connecting() && awaits_sentinels()) {
             return;
         }
-        const auto before = std::exchange(readiness_, rests_ ? readiness::no : conn_.ready(now));
+        // Another round may have been refused since this one began: a watchdog has hundreds under way.
+        const auto before = std::exchange(readiness_, may_rest_ && wants_rest() ? readiness::no : conn_.ready(now));
         if (readiness_ != readiness::now) {
             cannot_send(readiness_ == readiness::later ? vote::state::to_be_asked : vote::state::not_sent);
             return;
@@ -365,7 +366,7 @@ private:
     time_point owes_since_{};  // since when it owes us the next reply
     std::uint64_t ticket_ = 0;
     bool was_told_ = false;                         // this round's release was sent to it
-    bool rests_ = false;                            // in this round
+    bool may_rest_ = false;                         // in this round
     bool is_forbidden_ = false;                     // its latest reply says that it will not take this key from us
     int rejoins_ = 0;                               // how often it was asked to restore the key in this round
     const protocol::script* code_ = nullptr;        // the script that it is asked to run
