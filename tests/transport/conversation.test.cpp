@@ -1442,6 +1442,20 @@ protected:
     int searches = 0;
 };
 
+TEST_F(ConversationWithSentinels, its_destructor_brings_all_old_releases_to_a_far_master) {
+    const std::string key(1000, 'k');
+    for (int i = 0; i < 200; ++i) {
+        ASSERT_TRUE(wait(ask({"DEL", key}, true)));
+    }
+    master->port = 1;
+    there.delay = 120ms;
+    there.heard.clear();
+    waiting_clock::time += 1s;
+    ASSERT_TRUE(wait(ask_to_release()));
+    with.reset();
+    EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", key}), 200);
+}
+
 TEST_F(ConversationWithSentinels, repeats_answered_releases_once_and_only_to_another_master) {
     ASSERT_TRUE(wait(ask_to_release()));
     for (const int expected : {1, 2}) {

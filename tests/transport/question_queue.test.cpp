@@ -617,7 +617,37 @@ TEST_F(QuestionQueueOfASet, a_master_that_is_too_slow_for_the_old_releases_does_
     EXPECT_EQ(sent_after(true, true), newest_first);
     EXPECT_EQ(sent_after(true, false), newest_first) << "it was not slow";
     EXPECT_EQ(sent_after(false, false), "");
-    EXPECT_EQ(sent_after(false, true).size(), newest_first.size()) << "but the next master does";
+    EXPECT_EQ(sent_after(false, true), newest_first) << "but the next master does";
+}
+
+TEST_F(QuestionQueueOfASet, keeps_more_releases_while_the_replicas_confirm_nothing) {
+    const auto first = release();
+    for (int i = 0; i < 1500; ++i) {
+        all.note_lag();
+        release();
+        answer_all(reply::integer(1));
+        set_clock::time += 20ms;
+    }
+    EXPECT_FALSE(first->is_free());
+    set_clock::time += 5s;
+    ping();
+    EXPECT_TRUE(first->is_free());
+}
+
+TEST_F(QuestionQueueOfASet, forgets_the_oldest_releases_first_after_a_failover_too) {
+    const auto oldest = release();
+    handle newest;
+    for (int i = 0; i < 1000; ++i) {
+        newest = release();
+    }
+    answer_all(reply::integer(1));
+    break_stream();
+    all.note_login(true, false);
+    answer_all(reply::integer(0));
+    set_clock::time += 6s;
+    ping();
+    EXPECT_TRUE(oldest->is_free());
+    EXPECT_FALSE(newest->is_free());
 }
 
 class AfterAFailover : public QuestionQueueOfASet {
@@ -659,6 +689,37 @@ TEST_F(AfterAFailover, a_slow_master_gets_other_commands_in_between) {
     EXPECT_LT(second, 110) << "slow replies do not widen the window";
     EXPECT_EQ(first + second + answer_all(reply::integer(0)), old_releases);
     EXPECT_TRUE(all.empty());
+}
+
+TEST_F(AfterAFailover, old_releases_that_were_refused_go_in_portions_too) {
+    for (const bool reconnects : {false, true}) {
+        for (int refusals = 0; refusals < 2 * old_releases; ++refusals) {
+            send();
+            set_clock::time += 10ms;
+            hear(reply::error("NOREPLICAS Not enough good replicas to write."));
+        }
+        if (reconnects) {
+            break_stream();
+            all.note_login(false, false);
+        }
+        EXPECT_LT(answers_before(attempt(), 10ms), 300);
+    }
+    answer_all(reply::integer(0));
+    EXPECT_FALSE(all.has_unsent());
+}
+
+TEST(KeptReleases, a_trickle_of_quick_replies_does_not_widen_the_window) {
+    kept_releases<set_clock> kept;
+    kept.note_login(true);
+    question<set_clock> whole_window;
+    whole_window.was_kept = true;
+    whole_window.sent_size = 16'384;
+    kept.note_sent(whole_window);
+    kept.note_answered(whole_window, whole_window.sent_at);
+    kept.repeat(std::make_shared<question<set_clock>>());
+    EXPECT_TRUE(kept.has_next());
+    kept.note_sent(whole_window);
+    EXPECT_FALSE(kept.has_next());
 }
 
 TEST_F(AfterAFailover, quick_replies_double_the_window) {

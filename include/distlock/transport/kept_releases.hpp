@@ -30,22 +30,28 @@ public:
 
     /// Keeps a release whose caller has been told the outcome.
     void keep(handle release) noexcept {
-        release->was_kept = true;
         release->sent_at = {};
         ++count_;
-        kept_.push_back(std::move(release));
+        if (std::exchange(release->was_kept, true)) { // these come back with the newest first
+            kept_.push_front(std::move(release));
+        } else {
+            kept_.push_back(std::move(release));
+        }
     }
+    /// Takes back a repeated release that has to be sent once more.
+    void repeat(handle release) noexcept { to_repeat_.push_back(std::move(release)); }
+    /// Called when too few replicas have confirmed a write. They are further behind than usual then, and each such grant adds an undo.
+    void note_lag(time_point now) noexcept { lags_until_ = now + usual_lag; }
 
     /// Forgets releases that every server has heard of by now. Replicas are seconds behind at most, as a rule. But a master that is cut off from
     /// them goes on answering until the sentinels replace it: for 30 s by default (down-after-milliseconds in sentinel.conf).
     /// Only the time until `alive_at` counts, when the master was still working: the sentinels may take minutes to replace one that has failed.
     void forget(time_point alive_at) noexcept {
-        constexpr std::chrono::seconds usual_lag{5};
         constexpr std::chrono::minutes longest_lag{1};
         constexpr std::size_t most = 10'000;
         while (!kept_.empty()) {
             const auto age = alive_at - kept_.first()->asked_at;
-            if (age <= longest_lag && count_ <= (age <= usual_lag ? most : most / 10)) {
+            if (age <= longest_lag && count_ <= (age <= usual_lag || alive_at < lags_until_ ? most : most / 10)) {
                 break;
             }
             --count_;
@@ -81,12 +87,14 @@ public:
     /// @{
     void note_sent(const question_type& which) noexcept { room_ -= share_of(which); }
     void note_answered(const question_type& which, time_point now) noexcept {
-        room_ += share_of(which) * (now - which.sent_at < moment ? 2 : 1);
+        // A quick reply says nothing about a window that is not in full use.
+        room_ += share_of(which) * (is_repeating() && now - which.sent_at < moment ? 2 : 1);
     }
     /// @}
 
 private:
     static constexpr std::chrono::milliseconds moment{250};
+    static constexpr std::chrono::seconds usual_lag{5};
 
     static std::ptrdiff_t share_of(const question_type& which) noexcept {
         return which.was_kept ? static_cast<std::ptrdiff_t>(which.sent_size) : 0;
@@ -94,6 +102,7 @@ private:
 
     chain<question_type> kept_; // the present master has carried them out
     std::size_t count_ = 0;
+    time_point lags_until_{};
     bool are_in_doubt_ = false;      // there has been no login since their connection broke
     chain<question_type> to_repeat_; // it has not got them yet
     time_point repeating_since_{};

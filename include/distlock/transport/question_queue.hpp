@@ -77,10 +77,16 @@ public:
             repeat_some_refused(now);
         }
     }
-    void repeat_all_refused() noexcept { unsent_.append(std::move(refused_)); }
+    void repeat_all_refused() noexcept {
+        while (!refused_.empty()) {
+            repeat(refused_.take_first(), unsent_);
+        }
+    }
 
     /// True if some releases were carried out that a next master may not know.
     bool has_kept() const noexcept { return !kept_.empty(); }
+    /// See kept_releases.
+    void note_lag() noexcept { kept_.note_lag(Clock::now()); }
 
     /// Called after each login.
     void note_login(bool is_another_server, bool forbids_hashes) noexcept {
@@ -218,7 +224,10 @@ public:
         gone_ = 0;
         texts_under_way_.clear();
         const bool has_unanswered = !asked_.empty();
-        auto releases = std::move(refused_);
+        chain<question_type> releases;
+        while (!refused_.empty()) {
+            repeat(refused_.take_first(), releases);
+        }
         const bool is_nonsense = ec == errc::protocol; // only the oldest got the invalid reply; the others got none
         while (!asked_.empty()) {
             auto each = asked_.take_first();
@@ -286,12 +295,21 @@ public:
 private:
     static constexpr std::chrono::milliseconds between_repetitions{100};
 
+    /// Adds a refused release to `next`. But those of an earlier master go in portions.
+    void repeat(handle release, chain<question_type>& next) noexcept {
+        if (release->was_kept) {
+            kept_.repeat(std::move(release));
+        } else {
+            next.push_back(std::move(release));
+        }
+    }
+
     /// An outage can leave thousands, so they take turns until the server accepts one: one in 3 ms on average, and a thousand at once after a rest.
     void repeat_some_refused(time_point now) noexcept {
         constexpr std::chrono::milliseconds each{3};
         repeated_until_ = std::max(repeated_until_, now - 1000 * each);
         for (; !refused_.empty() && repeated_until_ + each <= now; repeated_until_ += each) {
-            unsent_.push_back(refused_.take_first());
+            repeat(refused_.take_first(), unsent_);
         }
     }
 
