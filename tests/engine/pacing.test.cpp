@@ -309,6 +309,25 @@ TEST_F(Pacing, two_short_outages_of_the_replicas_are_not_a_long_one) {
     }
 }
 
+TEST_F(Pacing, an_owner_that_stays_ends_an_outage_of_the_replicas) {
+    for (const bool stays : {true, false}) {
+        auto it = made(for_ever);
+        EXPECT_FALSE(it.looks_for_owner(t0 + 1h));
+        for (int i = 1; i <= 4; ++i) {
+            const auto now = t0 + i * 1min;
+            busy(it, now, 0s);
+            it.granted_in_vain(now);
+            EXPECT_EQ(it.after_trouble(now, 0).has_value(), stays || i < 3) << i;
+            for (const auto look : {1500ms, 3000ms}) {
+                EXPECT_FALSE(it.looks_for_owner(now + look - 1ms));
+                EXPECT_TRUE(it.looks_for_owner(now + look));
+                busy(it, now + look, 0s);
+                it.held_by(std::to_string(stays ? i : look.count()), std::nullopt);
+            }
+        }
+    }
+}
+
 TEST_F(Pacing, counts_an_outage_that_the_caller_has_waited_through_behind_others) {
     for (const bool is_outage : {false, true}) {
         auto it = made({.since = t0 - 9s, .is_outage = is_outage});
