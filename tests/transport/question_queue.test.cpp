@@ -693,15 +693,9 @@ TEST_F(AfterAFailover, a_slow_master_gets_other_commands_in_between) {
 
 TEST_F(AfterAFailover, old_releases_that_were_refused_go_in_portions_too) {
     for (const bool reconnects : {false, true}) {
-        for (int refusals = 0; refusals < 2 * old_releases; ++refusals) {
-            send();
-            set_clock::time += 10ms;
-            hear(reply::error("NOREPLICAS Not enough good replicas to write."));
-        }
-        if (reconnects) {
-            break_stream();
-            all.note_login(false, false);
-        }
+        EXPECT_GT(answer_all(reply::error("NOREPLICAS Not enough good replicas to write.")), old_releases / 2);
+        reconnects ? break_stream() : all.repeat_all_refused();
+        all.note_login(false, false); // the window is small again, as on a slow network
         EXPECT_LT(answers_before(attempt(), 10ms), 300);
     }
     answer_all(reply::integer(0));
