@@ -264,6 +264,8 @@ for i = 1, #KEYS, step do
           if holders < alone then
             local soonest = call('zrange', lock, 0, 0, 'withscores')
             left = (soonest[2] or 0) - now
+            -- If that makes no room for us, there is no hurry. Readers with a min_hold can leave hundreds of leases a second.
+            if holders > limit then left = math.max(left, 24) end
             -- Nobody calls when a min_hold ends, and an idle server ends a BLPOP up to 100 ms late. The client sleeps short pauses itself.
             if (soonest[1] or ''):find('^released') and waiter(0) == token then pause = math.min(pause, math.max(left - 100, 25)) end
           end
@@ -306,6 +308,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "ac8507c55531c5993acf24dd9fa706a2da5c51bf"};
+inline constexpr script line_script{line_text.text(), "d8223a2176d2f19ae321a1f157bcae4353de28a6"};
 
 } // namespace distlock::protocol

@@ -208,6 +208,18 @@ TEST_F(Line, leaves_a_gap_once_a_second_if_each_turn_ends_with_a_min_hold) {
     EXPECT_EQ(gaps, 2);
 }
 
+TEST_F(Line, a_writer_does_not_ask_at_the_end_of_each_readers_lease) {
+    const auto read_for = [&](char name, std::string_view ms) {
+        simulated_.run({"EVAL", protocol::line_script.text, "3", "k", "k:distlock.waiting{k}", "k:distlock.asked{k}",
+                        "ask", std::string(32, name), ms, "1000000000", "-1", "0"});
+    };
+    read_for('c', "2");
+    read_for('d', "30");
+    EXPECT_EQ(ask(me), 25);
+    redis_.advance(25'000);
+    EXPECT_EQ(ask(me), 6);
+}
+
 TEST_F(Line, an_owner_does_not_give_way_if_its_question_arrives_again) {
     for (int i = 0; i < 4; ++i) {
         EXPECT_EQ(ask(me), 0);

@@ -126,7 +126,7 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
     bells_.erase(q.token);
     if (is_last || line_.front().token == q.token) {
         for (const auto& [token, ends] : holders_) {
-            pause = std::min(pause, ends - now_ + 1);
+            pause = std::min(pause, std::max<std::int64_t>(ends - now_ + 1, std::ssize(holders_) > q.limit ? 25 : 0));
         }
     }
     // (Of members with the same score, a zset lists the first by name first, as this map does.)
