@@ -310,6 +310,21 @@ TEST_F(Ballot, waits_for_a_connection_that_can_save_an_extension) {
     EXPECT_EQ(answer, done);
 }
 
+TEST_F(Ballot, brings_an_extension_to_a_master_that_has_to_connect_again_but_waits_in_vain_only_once) {
+    two_answer(done);
+    c.answers(done, 20ms).connects_in(40ms);
+    EXPECT_EQ(time_for(extension), 60ms);
+    EXPECT_EQ(c.sent(), 1U);
+    c.connects_in(1h);
+    two_answer(done);
+    EXPECT_EQ(time_for(extension, 80ms), 20ms) << "the lease must not end meanwhile";
+    for (const auto time : {100ms, 0ms}) {
+        manual_clock::advance(10s);
+        two_answer(done);
+        EXPECT_EQ(time_for(extension), time);
+    }
+}
+
 TEST_F(Ballot, that_is_decided_still_asks_a_master_that_connects_within_a_moment) {
     two_answer(ok);
     c.connects_in(3ms);

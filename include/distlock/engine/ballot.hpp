@@ -98,7 +98,7 @@ public:
         looked_at_ = now;
         if (stage_ == stage::voting && (is_decided(open(now)) || now >= deadline_ || now >= stops_at())) {
             stage_ = stage::last_moment;
-            until_ = std::min(deadline_, now + lease_clock::duration{longest_moment});
+            until_ = std::min(deadline_, now + moment());
             if (votes_.count(vote::state::yes) >= votes_.needed()) {
                 for (auto& each : masters_) {
                     each.follow_quorum(*command_);
@@ -192,8 +192,6 @@ public:
     std::string_view last_error() const noexcept { return table_; }
 
 private:
-    // How long a decided round still waits for masters that are connecting.
-    static constexpr milliseconds longest_moment{5};
     // How long an undecided round waits for masters that are connecting.
     static constexpr std::chrono::seconds longest_connecting{1};
 
@@ -248,13 +246,21 @@ private:
         return one.is_connecting() && !has_nothing_to_release ? std::min(longest, begun_ + rest) : time_point{};
     }
 
+    /// How long a decided round still waits for masters that are connecting. An extension takes its time, or a far master that closes idle
+    /// connections would miss each one, and drop out of the lease.
+    lease_clock::duration moment() const noexcept {
+        constexpr lease_clock::duration usual = milliseconds{5};
+        if (!protocol::redlock::extends(*command_) || votes_.count(vote::state::yes) < votes_.needed()) {
+            return usual;
+        }
+        return std::max(usual, std::min<lease_clock::duration>(of_quorum_->usual(), (deadline_ - begun_) / 4));
+    }
     /// Whether to wait a little more for masters that are still connecting, because more votes are better. A master that stays away gets
     /// this time only once, except for the release of a lock that it may hold.
     bool deserves_a_moment() const {
         const bool gives_back = protocol::redlock::gives_back(*command_);
         return std::ranges::any_of(masters_, [&](const auto& each) {
-            return each.is_connecting() &&
-                   (each.waited_for() < lease_clock::duration{longest_moment} || (gives_back && each.may_hold()));
+            return each.is_connecting() && (each.waited_for() < moment() || (gives_back && each.may_hold()));
         });
     }
 
