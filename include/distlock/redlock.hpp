@@ -29,7 +29,8 @@ namespace distlock {
 /// A master that has lost its data must stay offline for longer than the longest ttl, or two may own the lock. guarantees.md explains why.
 ///
 /// Its members do what redis_lock's do, and are documented there. There is no eval_if_held(): a script cannot run atomically
-/// across masters.
+/// across masters. If masters refuse a release or an extension, the error may be errc::unknown_outcome instead of errc::refused, because
+/// others may have carried it out; last_error() has each master's answer.
 template <parallel_connection Conn, retry_policy Retry = retry::backoff, clock_source Clock = lease_clock>
 class redlock : detail::basic_lock<detail::election<protocol::redlock, quorum<Conn, Clock>, Retry, Clock>> {
     using base = detail::basic_lock<detail::election<protocol::redlock, quorum<Conn, Clock>, Retry, Clock>>;
