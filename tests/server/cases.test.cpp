@@ -762,7 +762,7 @@ TEST_F(Cases, case_77_keys_of_one_process_are_independent) {
     for (auto& lock : locks) {
         EXPECT_EQ(lock->release(), release_outcome::released);
     }
-    EXPECT_EQ(number({"DBSIZE"}), 0);
+    EXPECT_TRUE(ask({"KEYS", "*key*"}).elements().empty()); // earlier tests' side keys may still be there
 }
 
 } // namespace
