@@ -18,8 +18,10 @@
 #include <cstdint>
 #include <cstdlib>
 #include <exception>
+#include <filesystem>
 #include <fstream>
 #include <iostream>
+#include <stdexcept>
 #include <string>
 #include <utility>
 
@@ -35,13 +37,17 @@ asio::awaitable<std::string> visit(distlock::asio_pool& redis, std::string custo
     }
     const auto file = "visits-" + customer;
     int visits = 0;
-    std::ifstream{file} >> visits;
+    if (std::filesystem::exists(file) && !(std::ifstream{file} >> visits)) {
+        throw std::runtime_error{"cannot read " + file};
+    }
     asio::steady_timer slow{redis.get_executor(), 5ms}; // a database, a payment service, ...
     co_await slow.async_wait(asio::use_awaitable);
     if (!lock.owns_lock()) { // it took longer than 10 s, and another request may have the customer now
         co_return "500 Internal Server Error\r\n\r\n";
     }
-    std::ofstream{file} << ++visits;
+    if (!(std::ofstream{file} << ++visits << std::flush)) {
+        throw std::runtime_error{"cannot write " + file};
+    }
     co_return "200 OK\r\n\r\n" + std::to_string(visits) + '\n';
 } // the lock is released here, without waiting
 

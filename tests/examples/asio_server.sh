@@ -26,6 +26,12 @@ expect 'the numbers' "$(tail -qn 1 answer-* | sort -n | paste -sd' ')" "$(seq -s
 unlocked() { [[ $(cli exists customer:42) == 0 ]]; }
 eventually unlocked
 
+echo nonsense >visits-unreadable
+ln -s no/such/folder visits-unwritable
+for customer in unreadable unwritable; do
+    expect "the status if the file is $customer" "$(get "${ports[0]}" /customers/$customer | awk 'NR == 1 { print $2 }')" 503
+done
+
 # It outlives more clients than it has descriptors for.
 if has_ubsan "$1"; then
     exit 0
