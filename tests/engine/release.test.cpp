@@ -107,6 +107,19 @@ TEST_F(Release, what_got_lost_in_one_hold_says_nothing_about_the_next) {
     EXPECT_EQ(lock.release(ec), release_outcome::expired);
 }
 
+TEST_F(Release, its_outcome_is_not_told_of_a_later_lease_that_ends_by_locking_again) {
+    redis.expect(del(same_as(token))).answers(taken());
+    EXPECT_EQ(lock.release(), release_outcome::taken);
+    redis.expect(set(capture(token2)));
+    lock.lock();
+    manual_clock::advance(9898ms);
+    redis.expect(del(same_as(token2))).answers(yes());
+    redis.expect(set(capture(token3)));
+    lock.lock();
+    EXPECT_EQ(lock.last_release(), release_outcome::unknown);
+    redis.expect(del(same_as(token3))).answers(yes());
+}
+
 TEST_F(Release, after_a_lost_reply_another_owner_within_our_lease_means_that_ours_was_released) {
     redis.expect(del(same_as(token))).fails(errc::unknown_outcome);
     redis.expect(del(same_as(token))).answers(taken());
