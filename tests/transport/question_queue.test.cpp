@@ -620,31 +620,18 @@ TEST_F(QuestionQueueOfASet, a_master_that_is_too_slow_for_the_old_releases_does_
     EXPECT_EQ(sent_after(false, true), newest_first) << "but the next master does";
 }
 
-TEST_F(QuestionQueueOfASet, keeps_more_releases_while_the_replicas_confirm_nothing) {
-    const auto first = release();
-    for (int i = 0; i < 1500; ++i) {
-        all.note_lag();
-        release();
-        answer_all(reply::integer(1));
-        set_clock::time += 20ms;
-    }
-    EXPECT_FALSE(first->is_free());
-    set_clock::time += 5s;
-    ping();
-    EXPECT_TRUE(first->is_free());
-}
-
 TEST_F(QuestionQueueOfASet, forgets_the_oldest_releases_first_after_a_failover_too) {
     const auto oldest = release();
     handle newest;
-    for (int i = 0; i < 1000; ++i) {
+    for (int i = 0; i < 9'999; ++i) {
         newest = release();
     }
     answer_all(reply::integer(1));
     break_stream();
     all.note_login(true, false);
     answer_all(reply::integer(0));
-    set_clock::time += 6s;
+    release();
+    answer_all(reply::integer(1));
     ping();
     EXPECT_TRUE(oldest->is_free());
     EXPECT_FALSE(newest->is_free());
@@ -756,22 +743,6 @@ TEST_F(QuestionQueueOfASet, keeps_a_release_without_the_text_of_its_script) {
     EXPECT_EQ(send(), whole);
 }
 
-TEST_F(QuestionQueueOfASet, keeps_only_1000_releases_for_more_than_five_seconds) {
-    std::vector<handle> releases;
-    for (int i = 0; i < 1001; ++i) {
-        releases.push_back(ask({"DEL"}, true));
-        send();
-        hear(reply::integer(1));
-    }
-    set_clock::time += 5s;
-    ping();
-    EXPECT_FALSE(releases[0]->is_free());
-    set_clock::time += 1ns;
-    ping();
-    EXPECT_TRUE(releases[0]->is_free());
-    EXPECT_FALSE(releases[1]->is_free());
-}
-
 TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {
     const auto carry_out = [&](handle asked) {
         send();
@@ -786,6 +757,7 @@ TEST_F(QuestionQueueOfASet, keeps_the_latest_10000_releases) {
     for (int i = 1; i < 10'000; ++i) {
         carry_out(ask({"DEL"}, true));
     }
+    set_clock::time += 1min;
     ping();
     EXPECT_TRUE(first->is_free());
     EXPECT_FALSE(second->is_free());

@@ -40,8 +40,6 @@ public:
     }
     /// Takes back a repeated release that has to be sent once more.
     void repeat(handle release) noexcept { to_repeat_.push_back(std::move(release)); }
-    /// Called when too few replicas have confirmed a write. They are further behind than usual then, and each such grant adds an undo.
-    void note_lag(time_point now) noexcept { lags_until_ = now + usual_lag; }
 
     /// Forgets releases that every server has heard of by now. Replicas are seconds behind at most, as a rule. But a master that is cut off from
     /// them goes on answering until the sentinels replace it: for 30 s by default (down-after-milliseconds in sentinel.conf).
@@ -49,11 +47,7 @@ public:
     void forget(time_point alive_at) noexcept {
         constexpr std::chrono::minutes longest_lag{1};
         constexpr std::size_t most = 10'000;
-        while (!kept_.empty()) {
-            const auto age = alive_at - kept_.first()->asked_at;
-            if (age <= longest_lag && count_ <= (age <= usual_lag || alive_at < lags_until_ ? most : most / 10)) {
-                break;
-            }
+        while (!kept_.empty() && (count_ > most || alive_at - kept_.first()->asked_at > longest_lag)) {
             --count_;
             kept_.take_first()->was_freed.store(true, std::memory_order_release);
         }
@@ -94,7 +88,6 @@ public:
 
 private:
     static constexpr std::chrono::milliseconds moment{250};
-    static constexpr std::chrono::seconds usual_lag{5};
 
     static std::ptrdiff_t share_of(const question_type& which) noexcept {
         return which.was_kept ? static_cast<std::ptrdiff_t>(which.sent_size) : 0;
@@ -102,7 +95,6 @@ private:
 
     chain<question_type> kept_; // the present master has carried them out
     std::size_t count_ = 0;
-    time_point lags_until_{};
     bool are_in_doubt_ = false;      // there has been no login since their connection broke
     chain<question_type> to_repeat_; // it has not got them yet
     time_point repeating_since_{};

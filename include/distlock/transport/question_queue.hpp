@@ -79,14 +79,12 @@ public:
     }
     void repeat_all_refused() noexcept {
         while (!refused_.empty()) {
-            repeat(refused_.take_first(), unsent_);
+            repeat_one_refused();
         }
     }
 
     /// True if some releases were carried out that a next master may not know.
     bool has_kept() const noexcept { return !kept_.empty(); }
-    /// See kept_releases.
-    void note_lag() noexcept { kept_.note_lag(Clock::now()); }
 
     /// Called after each login.
     void note_login(bool is_another_server, bool forbids_hashes) noexcept {
@@ -224,10 +222,8 @@ public:
         gone_ = 0;
         texts_under_way_.clear();
         const bool has_unanswered = !asked_.empty();
-        chain<question_type> releases;
-        while (!refused_.empty()) {
-            repeat(refused_.take_first(), releases);
-        }
+        auto newer = std::exchange(unsent_, {}); // the releases go in front of these
+        repeat_all_refused();
         const bool is_nonsense = ec == errc::protocol; // only the oldest got the invalid reply; the others got none
         while (!asked_.empty()) {
             auto each = asked_.take_first();
@@ -241,15 +237,14 @@ public:
                 allow_for_size(*each);
                 each->octets.shrink_to_fit(); // an outage can leave thousands
                 each->sent_at = {};
-                releases.push_back(std::move(each));
+                unsent_.push_back(std::move(each));
             } else {
                 settle(std::move(each), ec, why);
             }
             ec = is_nonsense ? make_error_code(errc::unknown_outcome) : ec;
         }
         kept_.lose_stream();
-        releases.append(std::move(unsent_));
-        unsent_ = std::move(releases);
+        unsent_.append(std::move(newer));
         return has_unanswered;
     }
 
@@ -295,12 +290,13 @@ public:
 private:
     static constexpr std::chrono::milliseconds between_repetitions{100};
 
-    /// Adds a refused release to `next`. But those of an earlier master go in portions.
-    void repeat(handle release, chain<question_type>& next) noexcept {
+    /// Queues the oldest refused release again. But those of an earlier master go in portions.
+    void repeat_one_refused() noexcept {
+        auto release = refused_.take_first();
         if (release->was_kept) {
             kept_.repeat(std::move(release));
         } else {
-            next.push_back(std::move(release));
+            unsent_.push_back(std::move(release));
         }
     }
 
@@ -309,7 +305,7 @@ private:
         constexpr std::chrono::milliseconds each{3};
         repeated_until_ = std::max(repeated_until_, now - 1000 * each);
         for (; !refused_.empty() && repeated_until_ + each <= now; repeated_until_ += each) {
-            repeat(refused_.take_first(), unsent_);
+            repeat_one_refused();
         }
     }
 
