@@ -290,42 +290,16 @@ TEST_F(Pacing, there_is_only_one_attempt_at_the_time_of_the_last) {
     EXPECT_EQ(it.end_of_pause(t0 + 900ms, 20ms), t0 + 920ms) << "if it fails at once, a pause follows";
 }
 
-TEST_F(Pacing, three_grants_without_replicas_are_an_outage_however_long_the_line_is) {
+TEST_F(Pacing, only_an_endless_wait_doubts_a_busy_answer_and_only_after_a_grant_that_did_not_count) {
     auto it = made(for_ever);
-    for (int i = 1; i <= 3; ++i) {
-        busy(it, t0 + i * 1min, 0s);
-        it.granted_in_vain(t0 + i * 1min);
-        it.granted_in_vain(t0 + i * 1min); // the same hiccup
-        EXPECT_EQ(it.after_trouble(t0 + i * 1min, 0).has_value(), i < 3);
-    }
-}
-
-TEST_F(Pacing, two_short_outages_of_the_replicas_are_not_a_long_one) {
-    auto it = made(for_ever);
-    for (const auto when : {0s, 1s, 2s, 60s, 61s, 62s, 63s}) {
-        busy(it, t0 + when, 0s);
-        it.granted_in_vain(t0 + when);
-        EXPECT_EQ(it.after_trouble(t0 + when, 0).has_value(), when < 63s) << when.count();
-    }
-}
-
-TEST_F(Pacing, an_owner_that_stays_ends_an_outage_of_the_replicas) {
-    for (const bool stays : {true, false}) {
-        auto it = made(for_ever);
-        EXPECT_FALSE(it.looks_for_owner(t0 + 1h));
-        for (int i = 1; i <= 4; ++i) {
-            const auto now = t0 + i * 1min;
-            busy(it, now, 0s);
-            it.granted_in_vain(now);
-            EXPECT_EQ(it.after_trouble(now, 0).has_value(), stays || i < 3) << i;
-            for (const auto look : {1500ms, 3000ms}) {
-                EXPECT_FALSE(it.looks_for_owner(now + look - 1ms));
-                EXPECT_TRUE(it.looks_for_owner(now + look));
-                busy(it, now + look, 0s);
-                it.held_by(std::to_string(stays ? i : look.count()), std::nullopt);
-            }
-        }
-    }
+    EXPECT_FALSE(it.doubts_busy());
+    it.granted_in_vain(t0);
+    EXPECT_TRUE(it.doubts_busy());
+    it.busy(t0);
+    EXPECT_FALSE(it.doubts_busy());
+    auto timed = made(until(1s));
+    timed.granted_in_vain(t0);
+    EXPECT_FALSE(timed.doubts_busy());
 }
 
 TEST_F(Pacing, counts_an_outage_that_the_caller_has_waited_through_behind_others) {

@@ -40,30 +40,21 @@ TEST_F(ReplicaCount, that_is_too_small_gives_the_lock_back) {
 }
 
 // Two clients find the lock busy while the other one waits for the replicas.
-TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_in_between) {
-    for (int i = 0; i < 3; ++i) {
-        redis.expect(set(any())).answers(reply::nil()).after(6s);
+TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_from_then_on) {
+    for (const auto& answer : {reply::status("OK"), reply::nil(), reply::nil()}) {
+        redis.expect(set(any())).answers(answer).after(3'270ms);
         redis.expect(wait()).answers(reply::integer(0));
-        if (i < 2) {
-            redis.expect(ask()).answers(held_for(60'000));
-        }
-        redis.expect(set(any()));
-        redis.expect(wait()).answers(reply::integer(0));
-        redis.expect(del(any())).answers(yes());
+        redis.expect(del(any())).answers(yes()).after(70ms);
     }
     lock.lock(ec);
     EXPECT_EQ(ec, errc::not_replicated);
 }
 
-TEST_F(ReplicaCount, grants_that_come_too_late_end_a_wait_in_the_same_way) {
+TEST_F(ReplicaCount, answers_that_come_too_late_end_a_wait_in_the_same_way) {
     pipelined_lock brief{redis, "k", {.ttl = 90ms}};
-    for (int i = 0; i < 3; ++i) {
-        redis.expect_any("SET").answers(reply::nil()).after(6s);
-        if (i < 2) {
-            redis.expect(ask()).answers(held_for(90));
-        }
-        redis.expect_any("SET").after(100ms);
-        redis.expect(del(any())).answers(yes());
+    for (const auto& answer : {reply::status("OK"), reply::nil()}) {
+        redis.expect_any("SET").answers(answer).after(4'920ms);
+        redis.expect(del(any())).answers(yes()).after(80ms);
     }
     brief.lock(ec);
     EXPECT_EQ(ec, errc::lease_too_short);
@@ -138,6 +129,24 @@ TEST_F(ReplicaCountAside, is_not_asked_for_if_the_lock_is_busy) {
     conn.expect(ask()).answers(held_for(60'000));
     EXPECT_FALSE(aside.try_lock(ec));
     EXPECT_FALSE(ec);
+}
+
+TEST_F(ReplicaCountAside, short_outages_do_not_add_up_if_the_replicas_are_back_in_between) {
+    for (const bool asks_for_holder : {true, true, false, true}) {
+        expect_grant_and_extension().answers(yes());
+        conn.expect(wait()).answers(reply::integer(0));
+        conn.expect(del(same_as(token))).answers(yes());
+        conn.expect(set(any())).answers(reply::nil()).after(6s);
+        conn.expect({"EVAL", "return 1", "1", "k"}).answers(yes());
+        conn.expect(wait()).answers(reply::integer(1));
+        if (asks_for_holder) {
+            conn.expect(ask()).answers(held_for(60'000));
+        }
+    }
+    expect_grant_and_extension().answers(yes());
+    conn.expect(wait()).answers(reply::integer(1));
+    aside.lock();
+    conn.expect(del(same_as(token))).answers(yes());
 }
 
 TEST_F(ReplicaCountAside, does_not_count_at_a_server_without_the_grant_and_puts_the_master_in_doubt) {

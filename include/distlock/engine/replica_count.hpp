@@ -56,20 +56,20 @@ public:
         }
     }
 
-    /// Called after a grant. Returns the reply to WAIT, an error reply, or nil if the replicas cannot have the grant. Blocks for up to
+    /// Called after an attempt. On an extra stream, `change` goes in front of WAIT, and has to return 1.
+    /// Returns the reply to WAIT, an error reply, or nil if the replicas cannot have the grant. Blocks for up to
     /// `replica_timeout` and a few round trips, even beyond the deadline. Sets `ec` if an extra stream has failed, so that a new one is worth a try.
-    reply collect(protocol::command& extension, time_point deadline, std::error_code& ec) {
+    reply collect(const protocol::command& change, time_point deadline, std::error_code& ec) {
         if constexpr (exchange<Conn>::waits_aside) {
             protocol::command question;
             write(question);
-            extension.send_whole_text(); // there is no time to repeat it
             // Enough to open an extra stream too. Otherwise WAIT would hold up the shared one, and with it other locks' releases and renewals.
             constexpr int round_trips = 8;
             const auto enough = Clock::now() + shortest_exchange + round_trips * server_.latest_answer() + longest();
             reply answer;
-            const auto extended =
-                server_.execute_and_wait(extension, question, longest(), answer, std::max(deadline, enough), ec);
-            return extended.is_integer(1) ? answer : extended.is_error() ? extended : reply{};
+            const auto changed =
+                server_.execute_and_wait(change, question, longest(), answer, std::max(deadline, enough), ec);
+            return changed.is_integer(1) ? answer : changed.is_error() ? changed : reply{};
         } else {
             return collect_posted();
         }
