@@ -60,7 +60,7 @@ void ask_all(const reply& answer) {
                "the port is the one that the sentinel named");
     }
     for (const bool fenced : {false, true}) {
-        const protocol::queued lock{"k", {.fenced = fenced}};
+        protocol::queued lock{"k", {.fenced = fenced}};
         const auto found = lock.acquired(answer);
         if (found == protocol::verdict::busy && !answer.is_nil()) { // nil: the answer to SET NX
             expect(protocol::queued::ask_again_in(answer) >= std::chrono::milliseconds{0}, "a pause is no debt");

@@ -17,7 +17,7 @@ namespace distlock::protocol {
 // ARGV[6]  ask: the time in ms within which we respond when we are called
 // A release has each lock's "waiting" and "asked" keys from ARGV[4] on. They seldom exist, and while a cluster moves a slot, it refuses
 // scripts that declare a missing key beside an existing one.
-// If KEYS contain fencing counters, the last argument is "fenced". A release and readers that ask bring no counters.
+// If KEYS contain fencing counters, the last argument is "fenced". A release, and readers that ask or extend, bring no counters.
 //
 // ask      {1, fence or 0}: we hold all locks. {0, ms, i}: the i-th lock is busy. Wait for a call there for up to `ms`, then ask again.
 // extend   1: extended, 0: the lease has expired, -1: somebody else holds the lock. With several locks: all are extended, or none.
