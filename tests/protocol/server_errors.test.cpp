@@ -23,6 +23,7 @@ constexpr server_words as_said[]{
     {"TRYAGAIN Multiple keys request during rehashing of slot", remedy::retry},
     {"NOREPLICAS Not enough good replicas to write.", remedy::retry},
     {"ERR max number of clients reached", remedy::retry},
+    {"ERR WAIT cannot be used with replica instances. Please also note", remedy::retry},
     {"no upstream host", remedy::retry}, // Envoy's
     {"READONLY You can't write against a read only replica.", remedy::reconnect},
     {"UNBLOCKED force unblock from blocking operation, instance state changed", remedy::reconnect},
