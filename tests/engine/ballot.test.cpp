@@ -310,19 +310,25 @@ TEST_F(Ballot, waits_for_a_connection_that_can_save_an_extension) {
     EXPECT_EQ(answer, done);
 }
 
-TEST_F(Ballot, brings_an_extension_to_a_master_that_has_to_connect_again_but_waits_in_vain_only_once) {
+TEST_F(Ballot, brings_an_extension_to_a_master_that_has_to_connect_again_but_waits_in_vain_only_after_a_pause) {
     two_answer(done);
     c.answers(done, 20ms).connects_in(40ms);
     EXPECT_EQ(time_for(extension), 60ms);
     EXPECT_EQ(c.sent(), 1U);
     c.connects_in(1h);
-    two_answer(done);
-    EXPECT_EQ(time_for(extension, 80ms), 20ms) << "the lease must not end meanwhile";
-    for (const auto time : {100ms, 0ms}) {
-        manual_clock::advance(10s);
+    for (const auto pause : {10s, 10s, 0s}) {
+        manual_clock::advance(pause);
         two_answer(done);
-        EXPECT_EQ(time_for(extension), time);
+        EXPECT_EQ(time_for(extension), pause > 0s ? patience : 0ms);
     }
+}
+
+TEST_F(Ballot, reports_a_confirmed_extension_well_before_its_deadline) {
+    two_answer(done, 60ms);
+    EXPECT_EQ(time_for(extension, 80ms), 70ms) << "one master is silent";
+    c.connects_in(1h);
+    two_answer(done, 60ms);
+    EXPECT_EQ(time_for(extension, 80ms), 70ms) << "it is connecting";
 }
 
 TEST_F(Ballot, that_is_decided_still_asks_a_master_that_connects_within_a_moment) {
@@ -440,10 +446,10 @@ TEST_F(Ballot, restores_a_lost_key_for_twice_its_patience_and_then_extends_it) {
                                                        "k", "token", "10000", "200"}));
 }
 
-TEST_F(Ballot, stops_restoring_at_the_deadline) {
+TEST_F(Ballot, stops_restoring_halfway_to_the_deadline) {
     two_answer(done);
     c.answers(no_key);
-    EXPECT_EQ(time_for(extension, 40ms), 40ms);
+    EXPECT_EQ(time_for(extension, 40ms), 20ms);
     EXPECT_EQ(answer, done);
 }
 

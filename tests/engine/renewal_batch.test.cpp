@@ -250,12 +250,12 @@ struct slow_quorum : scripted_connection {
 using RenewalBatchOverQuorum = batch_test<slow_quorum>;
 
 TEST_F(RenewalBatchOverQuorum, takes_as_long_as_its_slowest_renewal) {
-    redis.decisions = {{"a", {20ms}}, {"b", {30ms}}, {"c", {5ms, errc::unknown_outcome}}};
+    redis.decisions = {{"a", {20ms}}, {"b", {30ms}}, {"c", {25ms, errc::unknown_outcome}}};
     EXPECT_EQ(send(), confirmed_and_missed(2, 1));
     EXPECT_EQ(manual_clock::elapsed(), 30ms);
     EXPECT_TRUE(is_renewed(a) && is_renewed(b) && !is_renewed(c));
     EXPECT_TRUE(c.held.extension_pending());
-    EXPECT_FALSE(c.renewal.held_others_up) << "it failed quickly";
+    EXPECT_FALSE(c.renewal.held_others_up) << "all leases have the same masters";
 }
 
 TEST_F(RenewalBatchOverQuorum, skips_leases_that_need_no_renewal_and_uses_its_ballots_again) {

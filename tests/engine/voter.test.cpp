@@ -230,6 +230,7 @@ TEST_F(Voter, holds_back_an_acquire_while_the_master_is_a_second_behind_with_oth
     newcomer.begin(extension);
     newcomer.go_on(extension);
     EXPECT_EQ(slow.sent(), 1U) << "a lease may depend on it";
+    EXPECT_EQ(slow.time_to_send, 0ms) << "but hundreds of renewals must not each wait for its full socket";
     newcomer.begin(acquire);
     newcomer.go_on(acquire);
     EXPECT_EQ(vote.is, state::to_be_asked);

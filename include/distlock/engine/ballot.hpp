@@ -98,12 +98,14 @@ public:
         looked_at_ = now;
         if (stage_ == stage::voting && (is_decided(open(now)) || now >= deadline_ || now >= stops_at())) {
             stage_ = stage::last_moment;
-            until_ = std::min(deadline_, now + moment());
             if (votes_.count(vote::state::yes) >= votes_.needed()) {
+                // The deadline may be the end of the lease, and then the result would come too late.
+                deadline_ = now + (std::max(deadline_, now) - now) / 2;
                 for (auto& each : masters_) {
                     each.follow_quorum(*command_);
                 }
             }
+            until_ = std::min(deadline_, now + moment());
         }
         if (stage_ == stage::last_moment && (now >= until_ || !deserves_a_moment())) {
             count();
@@ -246,21 +248,22 @@ private:
         return one.is_connecting() && !has_nothing_to_release ? std::min(longest, begun_ + rest) : time_point{};
     }
 
+    bool is_extended() const noexcept {
+        return protocol::redlock::extends(*command_) && votes_.count(vote::state::yes) >= votes_.needed();
+    }
     /// How long a decided round still waits for masters that are connecting. An extension takes its time, or a far master that closes idle
     /// connections would miss each one, and drop out of the lease.
-    lease_clock::duration moment() const noexcept {
-        constexpr lease_clock::duration usual = milliseconds{5};
-        if (!protocol::redlock::extends(*command_) || votes_.count(vote::state::yes) < votes_.needed()) {
-            return usual;
-        }
-        return std::max(usual, std::min<lease_clock::duration>(of_quorum_->usual(), (deadline_ - begun_) / 4));
+    milliseconds moment() const noexcept {
+        constexpr milliseconds usual{5};
+        return is_extended() ? std::max(usual, of_quorum_->usual()) : usual;
     }
     /// Whether to wait a little more for masters that are still connecting, because more votes are better. A master that stays away gets
-    /// this time only once, except for the release of a lock that it may hold.
+    /// this time only once, except for an extension after a pause, and for the release of a lock that it may hold.
     bool deserves_a_moment() const {
         const bool gives_back = protocol::redlock::gives_back(*command_);
         return std::ranges::any_of(masters_, [&](const auto& each) {
-            return each.is_connecting() && (each.waited_for() < moment() || (gives_back && each.may_hold()));
+            const bool may_be_back = is_extended() ? each.waited_for() <= patience_ : each.waited_for() < moment();
+            return each.is_connecting() && (may_be_back || (gives_back && each.may_hold()));
         });
     }
 
@@ -298,7 +301,7 @@ private:
         ec_.clear();
         result_ = votes_.merge(*command_, ec_, table_);
         stage_ = stage::over;
-        if (yes >= votes_.needed() && protocol::redlock::extends(*command_)) {
+        if (is_extended()) {
             stage_ = stage::restoring;
             set_patience(of_quorum_->usual()); // the lease is running, and does not depend on the other masters
             protocol::redlock::allow_rejoining(*command_, 2 * patience_);

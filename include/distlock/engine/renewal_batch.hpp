@@ -229,8 +229,9 @@ private:
     void no_answer(entry& each, std::error_code why) {
         each.is_asked = false;
         const auto now = Clock::now();
-        // With one server, no lease is more to blame than any other.
-        each.of->held_others_up = !exchange<Conn>::has_one_server && now - asked_at_ >= worth_noticing;
+        // If all leases have the same servers, none is more to blame than any other.
+        constexpr bool are_alike = exchange<Conn>::has_one_server || exchange<Conn>::can_overlap;
+        each.of->held_others_up = !are_alike && now - asked_at_ >= worth_noticing;
         each.of->lease.failed(why, now, stream_);
         ++result_.missed;
         result_.is_answer_missing = result_.is_answer_missing || why != errc::unreachable;

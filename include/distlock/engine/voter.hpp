@@ -169,10 +169,19 @@ private:
         }
     }
 
+    /// For how long the oldest command of all locks has had no reply; zero if the transport does not say.
+    duration backlog() {
+        if constexpr (requires { conn_.backlog(); }) {
+            return conn_.backlog();
+        } else {
+            return {};
+        }
+    }
+
     /// True if the commands of all locks together keep it so busy that a new one would be answered far too late.
     bool is_behind() {
         if constexpr (requires { conn_.backlog(); }) {
-            if (conn_.backlog() > std::max<duration>(2 * patience_, std::chrono::seconds{1})) {
+            if (backlog() > std::max<duration>(2 * patience_, std::chrono::seconds{1})) {
                 // The round waits for this connection, and replies that nobody reads would wake it at once.
                 conn_.go_on();
                 return true;
@@ -231,8 +240,9 @@ private:
             vote_.become(vote::state::not_sent, "it still owes an answer");
             return;
         }
-        const auto limit = now + std::chrono::milliseconds{5}; // sending takes no time unless the socket buffer is full
         if (!was_told_) {
+            // Sending takes no time unless the socket is full. That of a slow master stays full, and a watchdog has hundreds of commands for it.
+            const auto limit = now + std::chrono::milliseconds{backlog() > patience_ ? 0 : 5};
             ec.clear();
             teach(command);
             gives_back ? entrust(command, limit, ec) : conn_.send(command.argv(), limit, ec);
