@@ -765,6 +765,17 @@ TEST_F(Acquire, unanswered_since_lasts_until_the_server_answers_or_the_call_retu
     EXPECT_EQ(seen, (std::vector{manual_clock::start(), never, never}));
 }
 
+TEST_F(Acquire, the_answer_of_a_very_distant_server_is_not_overdue_before_it_can_arrive) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(any())).answers(reply::nil()).after(450ms);
+    redis.expect(ask()).answers(held_for(60'000));
+    redis.expect(set(capture(token))).meanwhile([&] {
+        EXPECT_EQ(lock.unanswered_since(), redis.calls().back().at + 600ms);
+    });
+    lock.lock();
+    expect_release(token);
+}
+
 TEST_F(Acquire, unanswered_since_also_counts_the_release_of_an_earlier_attempt) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     redis.expect(set(capture(token))).fails(errc::unknown_outcome);

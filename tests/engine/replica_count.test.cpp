@@ -50,6 +50,25 @@ TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_f
     EXPECT_EQ(ec, errc::not_replicated);
 }
 
+// The other threads of a process_lock go by this, and would otherwise report a busy lock.
+TEST_F(ReplicaCount, that_stays_too_small_is_an_outage_until_a_busy_answer_counts) {
+    std::vector<bool> is_outage;
+    const auto look = [&] { is_outage.push_back(lock.unanswered_since() != lease_clock::time_point::max()); };
+    for (int i = 0; i < 2; ++i) {
+        redis.expect(set(any()));
+        redis.expect(wait()).answers(reply::integer(0)).meanwhile(look);
+        redis.expect(del(any())).answers(yes());
+    }
+    redis.expect(set(any())).answers(reply::nil());
+    redis.expect(wait()).answers(reply::integer(0));
+    redis.expect(ask()).answers(held_for(60'000)).meanwhile(look);
+    redis.expect(set(any()));
+    redis.expect(wait()).answers(reply::integer(1));
+    EXPECT_TRUE(lock.try_lock_for(1min));
+    EXPECT_EQ(is_outage, (std::vector{false, true, false}));
+    redis.expect(del(any())).answers(yes());
+}
+
 TEST_F(ReplicaCount, answers_that_come_too_late_end_a_wait_in_the_same_way) {
     pipelined_lock brief{redis, "k", {.ttl = 90ms}};
     for (const auto& answer : {reply::status("OK"), reply::nil()}) {
