@@ -156,7 +156,7 @@ TEST_F(ReplicaCountAside, short_outages_do_not_add_up_if_the_replicas_are_back_i
         conn.expect(wait()).answers(reply::integer(0));
         conn.expect(del(same_as(token))).answers(yes());
         conn.expect(set(any())).answers(reply::nil()).after(6s);
-        conn.expect({"EVAL", "return 1", "1", "k"}).answers(yes());
+        conn.expect({"EVAL", std::string{protocol::exclusive::touch_script.text}, "1", "k"}).answers(yes());
         conn.expect(wait()).answers(reply::integer(1));
         if (asks_for_holder) {
             conn.expect(ask()).answers(held_for(60'000));

@@ -150,6 +150,20 @@ TEST_F(Replicas, are_waited_for_by_every_kind_of_lock) {
     replicas[0]->resume();
 }
 
+TEST_F(Replicas, get_a_write_to_confirm_from_a_waiter_without_a_change_to_the_lock) {
+    primary_admin.set("held", "theirs", 1h);
+    for (const auto* const key : {"held", "free"}) {
+        const auto before = primary_admin.info("master_repl_offset");
+        EXPECT_TRUE(primary_admin.command({"EVAL", std::string{protocol::exclusive::touch_script.text}, "1", key})
+                        .is_integer(1));
+        EXPECT_NE(primary_admin.info("master_repl_offset"), before);
+    }
+    EXPECT_EQ(primary_admin.get("held"), "theirs");
+    const auto left = primary_admin.command({"TTL", "held"}).as_integer();
+    EXPECT_TRUE(left > 3500 && left <= 3601) << left;
+    EXPECT_FALSE(primary_admin.exists("free"));
+}
+
 TEST_F(Replicas, need_a_connection_that_can_send_before_it_reads) {
     class nothing_but_execute {
     public:
