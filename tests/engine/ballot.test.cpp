@@ -323,6 +323,29 @@ TEST_F(Ballot, brings_an_extension_to_a_master_that_has_to_connect_again_but_wai
     }
 }
 
+TEST_F(Ballot, of_many_leases_only_one_a_second_waits_in_vain_for_a_connection) {
+    const auto shared = waiting(patience);
+    c.connects_in(1h);
+    for (const auto pause : {1s, 0s, 1s}) {
+        manual_clock::advance(pause);
+        ballot.emplace(masters, shared);
+        two_answer(done);
+        EXPECT_EQ(time_for(extension), pause > 0s ? patience : 0ms);
+    }
+}
+
+TEST_F(Ballot, finishes_connecting_for_a_second_at_most_or_until_a_stop) {
+    c.connects_in(300ms);
+    ballot->finish_connecting(manual_clock::start());
+    EXPECT_EQ(manual_clock::elapsed(), 300ms);
+    c.connects_in(1h);
+    ballot->finish_connecting(manual_clock::start());
+    EXPECT_EQ(manual_clock::elapsed(), 1s);
+    request_stop();
+    ballot->finish_connecting(manual_clock::now());
+    EXPECT_EQ(manual_clock::elapsed(), 1s);
+}
+
 TEST_F(Ballot, reports_a_confirmed_extension_well_before_its_deadline) {
     two_answer(done, 60ms);
     EXPECT_EQ(time_for(extension, 80ms), 70ms) << "one master is silent";

@@ -60,6 +60,7 @@ public:
     }
     static constexpr bool can_hand_over = true;
     void hand_over(protocol::command& release) { note(release, "hand over: "); }
+    void finish_connecting(lease_clock::time_point /*since*/) { log.emplace_back("connect"); }
     bool left_parts() const noexcept { return last_.left_parts; }
     bool is_split() const noexcept { return last_.is_split; }
     std::int64_t obstacle() const noexcept { return obstacle_; }
@@ -200,6 +201,13 @@ TEST_F(Election, repeats_a_split_vote_three_times_and_then_gives_up_its_place) {
     EXPECT_FALSE(lock.try_lock());
     EXPECT_EQ(masters.ranks, (std::vector{-1, 0, 0, 0, -1}));
     EXPECT_NE(masters.log.back(), farewell) << "it has no place any more";
+}
+
+TEST_F(Election, a_single_try_lets_far_masters_connect_before_its_last_vote) {
+    masters.plan = {split, done, split, done, split, done, granted, done};
+    EXPECT_TRUE(lock.try_lock());
+    EXPECT_EQ(masters.log.size(), 9U);
+    EXPECT_EQ(masters.log.at(6), "connect");
 }
 
 TEST_F(Election, finds_a_key_of_another_type_however_often_the_vote_is_repeated) {

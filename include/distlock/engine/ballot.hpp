@@ -33,7 +33,7 @@ namespace distlock::detail {
 
 /// Sends a lock's commands to several masters at once. A round ends as soon as its result is certain, so a silent master does not
 /// delay a majority that agrees. Only an extension waits for it, until it has been silent for `patience`, because its key may have to be
-/// restored. For one thread at a time.
+/// restored. For one thread at a time. (This is one long class because all stages of a round share its votes and its time limits.)
 template <parallel_connection Conn, clock_source Clock>
 class ballot {
 public:
@@ -108,6 +108,9 @@ public:
             until_ = std::min(deadline_, now + moment());
         }
         if (stage_ == stage::last_moment && (now >= until_ || !deserves_a_moment())) {
+            if (is_extended() && deserves_a_moment()) {
+                of_quorum_->awaited_in_vain(now);
+            }
             count();
         }
         if (stage_ == stage::restoring) {
@@ -120,7 +123,6 @@ public:
     }
     /// Waits until go_on() may get any further.
     void wait() {
-        using waited_for = std::remove_reference_t<typename channel<Conn>::type>;
         waiting_.clear();
         auto until = stage_ == stage::last_moment ? until_
                      : stage_ == stage::voting    ? std::min(deadline_, stops_at())
@@ -134,7 +136,7 @@ public:
                 until = std::min(until, limit);
             }
         }
-        waited_for::wait_any(std::span<waited_for* const>{waiting_}, until);
+        master::wait_any(std::span<master* const>{waiting_}, until);
     }
     /// What the masters have decided; see ask().
     reply result(std::error_code& ec) {
@@ -180,6 +182,22 @@ public:
         return are_settled;
     }
 
+    /// Waits for masters that are connecting, unless their last attempt has failed. Ends a second after `since` at the latest.
+    void finish_connecting(time_point since) {
+        for (auto now = Clock::now(); now < since + longest_connecting && !is_stopped(); now = Clock::now()) {
+            waiting_.clear();
+            for (auto& each : masters_) {
+                if (!each.stays_away() && each.connection().ready(now) == readiness::later) {
+                    waiting_.push_back(&each.connection());
+                }
+            }
+            if (waiting_.empty()) {
+                return;
+            }
+            master::wait_any(std::span<master* const>{waiting_}, since + longest_connecting);
+        }
+    }
+
     /// From now on a requested stop ends the wait for replies. `stop` must live until the next call; nullptr: no stop.
     void obey(const std::stop_token* stop) noexcept { stop_ = stop; }
 
@@ -194,6 +212,8 @@ public:
     std::string_view last_error() const noexcept { return table_; }
 
 private:
+    using master = std::remove_reference_t<typename channel<Conn>::type>;
+
     // How long an undecided round waits for masters that are connecting.
     static constexpr std::chrono::seconds longest_connecting{1};
 
@@ -206,13 +226,12 @@ private:
         }
     }
 
+    bool is_stopped() const noexcept { return stop_ != nullptr && stop_->stop_requested(); }
     /// Returns when a requested stop ends the round. That is at once, but a release gets the time that the masters usually need, so that we know that
     /// nothing is left there.
     time_point stops_at() const {
         const auto usual = std::max<lease_clock::duration>(2 * latest_round_, shortest_exchange);
-        return stop_ == nullptr || !stop_->stop_requested() ? time_point::max()
-               : protocol::redlock::gives_back(*command_)   ? begun_ + usual
-                                                            : begun_;
+        return !is_stopped() ? time_point::max() : protocol::redlock::gives_back(*command_) ? begun_ + usual : begun_;
     }
 
     /// A waiter with an obstacle hears out a round that it has lost: only then does it know whether the obstacle still keeps it from a quorum.
@@ -258,11 +277,12 @@ private:
         return is_extended() ? std::max(usual, of_quorum_->usual()) : usual;
     }
     /// Whether to wait a little more for masters that are still connecting, because more votes are better. A master that stays away gets
-    /// this time only once, except for an extension after a pause, and for the release of a lock that it may hold.
+    /// this time only once, except for an extension once a second, and for the release of a lock that it may hold.
     bool deserves_a_moment() const {
         const bool gives_back = protocol::redlock::gives_back(*command_);
         return std::ranges::any_of(masters_, [&](const auto& each) {
-            const bool may_be_back = is_extended() ? each.waited_for() <= patience_ : each.waited_for() < moment();
+            const bool may_be_back =
+                is_extended() ? of_quorum_->awaits_connections(looked_at_) : each.waited_for() < moment();
             return each.is_connecting() && (may_be_back || (gives_back && each.may_hold()));
         });
     }
@@ -330,7 +350,7 @@ private:
     time_point deadline_{};
     time_point looked_at_{}; // when go_on() last checked the time limits
     time_point until_{};     // when the last moment is over
-    std::vector<std::remove_reference_t<typename channel<Conn>::type>*> waiting_{};
+    std::vector<master*> waiting_{};
     stage stage_ = stage::over;
     reply result_{};
     std::error_code ec_{};

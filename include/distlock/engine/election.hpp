@@ -54,6 +54,10 @@ private:
             if (!give_back(pace)) {
                 break;
             }
+            // Rivals have given way by now, so it is an old key. No round waits long for a connection, because it keeps votes meanwhile.
+            if (i + 1 == most && !pace.waits()) {
+                this->server_.finish_connecting(pace.begun());
+            }
             met = vote(pace, stop, ec);
         }
         if (met == outcome::granted) {

@@ -35,6 +35,13 @@ public:
         }
     }
 
+    /// Extensions wait for a master that is connecting. After such a wait has been in vain, none does for a second: one thread may extend many
+    /// leases in a row.
+    /// @{
+    bool awaits_connections(time_point now) const noexcept { return now >= awaits_connections_from_.load(); }
+    void awaited_in_vain(time_point now) noexcept { awaits_connections_from_ = now + std::chrono::seconds{1}; }
+    /// @}
+
 private:
     static constexpr int factor = 5;
     // Linux repeats a lost packet after 200 ms at the earliest (TCP_RTO_MIN).
@@ -43,6 +50,7 @@ private:
 
     const milliseconds usual_;
     std::atomic<time_point> were_only_late_before_{};
+    std::atomic<time_point> awaits_connections_from_{};
     std::atomic<time_point> is_longer_until_{};
 };
 

@@ -62,6 +62,15 @@ public:
         }
     }
 
+    /// True if the last attempt to connect to it has failed.
+    bool stays_away() {
+        if constexpr (requires { conn_.has_failed(); }) {
+            return conn_.has_failed();
+        } else {
+            return false;
+        }
+    }
+
     /// A round begins. With `may_rest`, we do not connect to it if it wants_rest(). Until `sure_by`, the command waits for the sentinels of a
     /// master that may have been replaced.
     void begin(const protocol::command& command, bool may_rest = false, time_point sure_by = {}) {
@@ -188,14 +197,6 @@ private:
             }
         }
         return false;
-    }
-
-    bool stays_away() {
-        if constexpr (requires { conn_.has_failed(); }) {
-            return conn_.has_failed();
-        } else {
-            return false;
-        }
     }
 
     void send(protocol::command& command) {
