@@ -957,6 +957,18 @@ TEST_F(asio_test, ItsWatchdogRepeatsALostReleaseAndUndoesALostAttempt) {
     }
 }
 
+TEST_F(asio_test, AlarmsRingInTheBackgroundOfTrackingExecutorsAndNestedStrands) {
+    const auto tracking = asio::require(io.get_executor(), asio::execution::outstanding_work.tracked);
+    for (const auto& where : std::vector<asio::any_io_executor>{tracking, asio::make_strand(tracking),
+                                                                asio::make_strand(asio::make_strand(io))}) {
+        detail::fiber_alarm alarm{where};
+        alarm.set_in_background(lease_clock::now(), [this] { io.stop(); });
+        io.restart();
+        io.run_for(test::patience);
+        ASSERT_TRUE(io.stopped());
+    }
+}
+
 TEST_F(asio_test, ALostReleaseDoesNotKeepTheLoopRunningButALeaseDoes) {
     asio_lock lock{redis, "k", {.ttl = 1min, .watchdog = redis.watchdog()}};
     asio_pool second{io, server().url_unix()};

@@ -54,19 +54,29 @@ private:
     /// Returns the io_context's own executor, if `where` is that or a strand of it. A timer on a strand would count as work twice.
     static std::optional<loop> loop_behind([[maybe_unused]] const net::any_io_executor& where) {
 #if DISTLOCK_ASIO_COUNTS_WORK
-        using any_strand = net::strand<net::any_io_executor>;
-        if (where.target_type() == typeid(loop)) { // older versions of target() do not check the type
-            return *where.target<loop>();
+        // An executor that tracks work has a type of its own.
+        const net::any_io_executor plain = net::prefer(where, net::execution::outstanding_work.untracked);
+        if (plain.target_type() == typeid(loop)) { // older versions of target() do not check the type
+            return *plain.target<loop>();
         }
-        if (where.target_type() == typeid(net::strand<loop>)) {
-            return where.target<net::strand<loop>>()->get_inner_executor();
-        }
-        if (where.target_type() == typeid(any_strand)) {
-            return loop_behind(where.target<any_strand>()->get_inner_executor());
-        }
+        return behind_strand<loop, net::strand<loop>, net::any_io_executor>(plain);
+#else
+        return std::nullopt;
 #endif
+    }
+#if DISTLOCK_ASIO_COUNTS_WORK
+    /// The same if `where` is a strand of one of these types.
+    template <class Inner, class... Others>
+    static std::optional<loop> behind_strand(const net::any_io_executor& where) {
+        if (where.target_type() == typeid(net::strand<Inner>)) {
+            return loop_behind(where.target<net::strand<Inner>>()->get_inner_executor());
+        }
+        if constexpr (sizeof...(Others) > 0) {
+            return behind_strand<Others...>(where);
+        }
         return std::nullopt;
     }
+#endif
 
     std::optional<loop> loop_;
     net::basic_waitable_timer<lease_clock> timer_;
