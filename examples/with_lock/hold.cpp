@@ -198,6 +198,11 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     if (!acquired) {
         return chosen.conflict_exit_code;
     }
+    if (command.ends_within(0ms) && !stop.stop_requested()) {
+        release_token(redis, chosen, std::string{lock.token()}, 0ms);
+        complain(chosen, "the process that watches over the command has ended, so the command is not started");
+        return command.wait();
+    }
     // If a renewal is late, the supervisor has to hear of it at once, or it ends the command in vain.
     const auto pause = [&] {
         return std::min<std::chrono::milliseconds>(chosen.ttl / 20, lock.remaining() > chosen.ttl / 2 ? 1s : 20ms);

@@ -389,6 +389,17 @@ nested)
     ! is_in_line || fail 'the inner one has waited until it was killed'
     cli del job >"$folder/del"
 
+    # If the second process is killed during the wait, nothing runs, so --min-hold does not count.
+    cli set job "somebody's" px 60000 >"$folder/set"
+    start --ttl 1h --min-hold 1h job -- true
+    eventually is_in_line
+    second=$(grep -ls "^PPid:.$pid\$" /proc/[0-9]*/status | cut -d/ -f3) || true # other processes may end meanwhile
+    kill -KILL "$second"
+    eventually grep -q '^State:.Z' "/proc/$second/status"
+    cli del job >"$folder/del"
+    ends 'a waiter whose supervisor is killed' 125 'the command is not started'
+    lock_is_free || fail 'the lock is kept for a command that never ran'
+
     # Many programs take a second TERM for "do not clean up". This one is behind a shell that neither dies of TERM nor passes it on.
     start --ttl 8s outer -- sh -c '"$@"; :' - "$with_lock" --ttl 1h job -- sh -c 'trap : TERM; "$@"; :' - \
         perl -e '$SIG{TERM} = sub { print "TERM\n" }; $| = 1; print "ready\n"; sleep 1 while 1' >"$folder/heard"
