@@ -7,6 +7,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <iomanip>
 #include <iostream>
 #include <map>
 #include <mutex>
@@ -43,7 +44,7 @@ public:
         for (const auto& [name, by_key] : counts.counters_) {
             out << "# TYPE " << name << " counter\n";
             for (const auto& [key, value] : by_key) {
-                out << name << "{key=\"" << key << "\"} " << value << '\n';
+                out << name << "{key=\"" << key << "\"} " << std::setprecision(15) << value << '\n';
             }
         }
         return out;
