@@ -552,8 +552,10 @@ TEST_F(QuestionQueue, a_question_that_is_used_again_keeps_nothing_of_its_last_co
     ASSERT_TRUE(asked->is_free());
     asked->is_wanted = false;
     asked->cuts = 2;
+    asked->undoes = attempt();
     asked->write(std::array<std::string_view, 1>{"PING"}, 1s);
     EXPECT_TRUE(asked->is_wanted);
+    EXPECT_FALSE(asked->undoes);
     EXPECT_EQ(asked->cuts, 0U);
     EXPECT_FALSE(asked->is_release);
     EXPECT_FALSE(asked->is_sent());
@@ -701,6 +703,38 @@ TEST(KeptReleases, a_trickle_of_quick_replies_does_not_widen_the_window) {
     EXPECT_TRUE(kept.has_next());
     kept.note_sent(whole_window);
     EXPECT_FALSE(kept.has_next());
+}
+
+TEST(KeptReleases, only_repetitions_use_up_the_window_and_a_broken_stream_closes_it) {
+    kept_releases<set_clock> kept;
+    kept.note_login(true);
+    kept.repeat(std::make_shared<question<set_clock>>());
+    question<set_clock> large;
+    large.sent_size = 16'383;
+    for (const bool was_kept : {false, true}) {
+        large.was_kept = was_kept;
+        kept.note_sent(large);
+        EXPECT_TRUE(kept.has_next());
+    }
+    kept.lose_stream();
+    EXPECT_FALSE(kept.has_next());
+}
+
+TEST_F(QuestionQueue, abandoned_attempts_hold_back_no_other_kind_of_command) {
+    abandon(100);
+    ask({"PING"});
+    EXPECT_NE(send(), "");
+}
+
+TEST_F(QuestionQueue, a_command_was_in_vain_only_if_its_own_reply_is_a_refusal) {
+    const auto asked = attempt();
+    answer_all(reply::error("OOM no"));
+    EXPECT_TRUE(asked->was_in_vain());
+    asked->write(std::array<std::string_view, 2>{"GET", "k"}, 1s);
+    EXPECT_FALSE(asked->was_in_vain());
+    all.add(asked);
+    answer_all(reply::string("OOM no"));
+    EXPECT_FALSE(asked->was_in_vain());
 }
 
 TEST_F(AfterAFailover, quick_replies_double_the_window) {
