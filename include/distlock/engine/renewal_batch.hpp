@@ -184,7 +184,6 @@ private:
         while (ballots_.size() < all.size()) {
             ballots_.emplace_back(conn_, hurry_);
         }
-        asked_at_ = Clock::now();
         for (std::size_t i = 0; i < all.size(); ++i) {
             auto& command = ballots_[i].command.emplace();
             all[i].is_asked = all[i].of->lease.write(command, Clock::now());
