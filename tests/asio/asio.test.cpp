@@ -811,18 +811,17 @@ TEST_F(asio_test, APoolsWatchdogIsOnlyForItsOwnLocks) {
 }
 
 TEST_F(asio_test, WorkIsCancelledOnTimeIfItBeginsByShorteningTheLease) {
-    asio_lock lock{redis, "k"};
-    bool is_extending = false;
+    asio_pool patient{io, server().url_unix(), {.command_timeout = 10min}};
+    asio_lock lock{patient, "k", {.ttl = 10min}};
     const auto work = [&]() -> task {
         server().suspend();
-        is_extending = true;
-        lock.async_extend(100ms, [&](auto /*error*/, bool /*extended*/) { is_extending = false; });
-        co_await pause(1min);
+        lock.async_extend(100ms, [](auto /*error*/, bool /*extended*/) {});
+        co_await pause(test::patience);
+        ADD_FAILURE() << "the work goes on for as long as the extension has no answer";
     };
     run([&]() -> task {
         const bool is_done = co_await while_held(lock, work());
         EXPECT_FALSE(is_done);
-        EXPECT_TRUE(is_extending) << "the work went on until the extension had failed";
         server().resume();
     });
 }
