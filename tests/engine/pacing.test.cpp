@@ -290,16 +290,17 @@ TEST_F(Pacing, there_is_only_one_attempt_at_the_time_of_the_last) {
     EXPECT_EQ(it.end_of_pause(t0 + 900ms, 20ms), t0 + 920ms) << "if it fails at once, a pause follows";
 }
 
-TEST_F(Pacing, only_an_endless_wait_doubts_a_busy_answer_and_only_after_a_grant_that_did_not_count) {
-    auto it = made(for_ever);
-    EXPECT_FALSE(it.doubts_busy());
-    it.granted_in_vain(t0);
-    EXPECT_TRUE(it.doubts_busy());
-    it.busy(t0);
-    EXPECT_FALSE(it.doubts_busy());
-    auto timed = made(until(1s));
-    timed.granted_in_vain(t0);
-    EXPECT_FALSE(timed.doubts_busy());
+TEST_F(Pacing, gives_up_after_grants_that_do_not_count_but_not_because_of_one_long_gap) {
+    for (const auto& [gap, last] : {std::pair{1s, 11}, {4s, 4}, {5s, 3}, {3600s, 3}}) {
+        auto it = made(for_ever);
+        for (int turn = 1; turn <= last; ++turn) {
+            const auto now = t0 + turn * gap;
+            it.attempt(now);
+            it.busy(now);
+            it.granted_in_vain(now);
+            EXPECT_EQ(it.after_trouble(now, 0).has_value(), turn < last) << gap.count() << " s, turn " << turn;
+        }
+    }
 }
 
 TEST_F(Pacing, counts_an_outage_that_the_caller_has_waited_through_behind_others) {

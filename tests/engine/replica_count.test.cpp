@@ -15,23 +15,29 @@ class ReplicaCount : public lock_test {
 protected:
     static std::vector<word> wait() { return {"WAIT", "1", "50"}; }
     static lock_options on_a_replica() { return {.ttl = 10s, .replicas = 1, .replica_timeout = 50ms}; }
+    std::vector<word> extension() {
+        return {"EVAL", std::string{protocol::exclusive::extend_script.text}, "1", "k", same_as(token), "10000"};
+    }
+    auto& expect_grant_and_wait() {
+        redis.expect(set(capture(token)));
+        redis.expect(extension()).answers(yes()).after(1ms);
+        return redis.expect(wait());
+    }
 
     scripted_pipeline redis;
     pipelined_lock lock{redis, "k", on_a_replica()};
 };
 
-TEST_F(ReplicaCount, is_asked_for_together_with_the_lock) {
-    redis.expect(set(capture(token))).after(1ms);
-    redis.expect(wait()).answers(reply::integer(2));
+TEST_F(ReplicaCount, is_asked_for_together_with_an_extension) {
+    expect_grant_and_wait().answers(reply::integer(2));
     EXPECT_TRUE(lock.try_lock(ec));
-    EXPECT_EQ(redis.calls()[1].at, redis.calls()[0].at);
+    EXPECT_EQ(redis.calls()[2].at, redis.calls()[1].at);
     redis.expect(del(same_as(token))).answers(yes());
 }
 
 TEST_F(ReplicaCount, that_is_too_small_gives_the_lock_back) {
     for (const auto& answer : {reply::integer(0), reply::nil()}) {
-        redis.expect(set(capture(token)));
-        redis.expect(wait()).answers(answer);
+        expect_grant_and_wait().answers(answer);
         redis.expect(del(same_as(token))).answers(yes());
         EXPECT_FALSE(lock.try_lock(ec));
         EXPECT_EQ(ec, errc::not_replicated);
@@ -40,30 +46,30 @@ TEST_F(ReplicaCount, that_is_too_small_gives_the_lock_back) {
 }
 
 // Two clients find the lock busy while the other one waits for the replicas.
-TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_from_then_on) {
-    for (const auto& answer : {reply::status("OK"), reply::nil(), reply::nil()}) {
-        redis.expect(set(any())).answers(answer).after(3'270ms);
-        redis.expect(wait()).answers(reply::integer(0));
-        redis.expect(del(any())).answers(yes()).after(70ms);
+TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_in_between) {
+    for (int turn = 0; turn < 3; ++turn) {
+        if (turn > 0) {
+            redis.expect(set(any())).answers(reply::nil()).after(6s);
+            redis.expect(ask()).answers(held_for(60'000));
+        }
+        expect_grant_and_wait().answers(reply::integer(0));
+        redis.expect(del(any())).answers(yes());
     }
     lock.lock(ec);
     EXPECT_EQ(ec, errc::not_replicated);
 }
 
 // The other threads of a process_lock go by this, and would otherwise report a busy lock.
-TEST_F(ReplicaCount, that_stays_too_small_is_an_outage_until_a_busy_answer_counts) {
+TEST_F(ReplicaCount, that_stays_too_small_is_an_outage_until_the_lock_is_busy) {
     std::vector<bool> is_outage;
     const auto look = [&] { is_outage.push_back(lock.unanswered_since() != lease_clock::time_point::max()); };
     for (int i = 0; i < 2; ++i) {
-        redis.expect(set(any()));
-        redis.expect(wait()).answers(reply::integer(0)).meanwhile(look);
+        expect_grant_and_wait().answers(reply::integer(0)).meanwhile(look);
         redis.expect(del(any())).answers(yes());
     }
     redis.expect(set(any())).answers(reply::nil());
-    redis.expect(wait()).answers(reply::integer(0));
     redis.expect(ask()).answers(held_for(60'000)).meanwhile(look);
-    redis.expect(set(any()));
-    redis.expect(wait()).answers(reply::integer(1));
+    expect_grant_and_wait().answers(reply::integer(1));
     EXPECT_TRUE(lock.try_lock_for(1min));
     EXPECT_EQ(is_outage, (std::vector{false, true, false}));
     redis.expect(del(any())).answers(yes());
@@ -71,42 +77,19 @@ TEST_F(ReplicaCount, that_stays_too_small_is_an_outage_until_a_busy_answer_count
 
 TEST_F(ReplicaCount, answers_that_come_too_late_end_a_wait_in_the_same_way) {
     pipelined_lock brief{redis, "k", {.ttl = 90ms}};
-    for (const auto& answer : {reply::status("OK"), reply::nil()}) {
-        redis.expect_any("SET").answers(answer).after(4'920ms);
+    for (int turn = 0; turn < 3; ++turn) {
+        if (turn > 0) {
+            redis.expect_any("SET").answers(reply::nil()).after(6s);
+            redis.expect(ask()).answers(held_for(60'000));
+        }
+        redis.expect_any("SET").after(100ms);
         redis.expect(del(any())).answers(yes()).after(80ms);
     }
     brief.lock(ec);
     EXPECT_EQ(ec, errc::lease_too_short);
 }
 
-TEST_F(ReplicaCount, does_not_matter_for_a_busy_lock) {
-    redis.expect(set(any())).answers(reply::nil());
-    redis.expect(wait()).answers(reply::integer(0));
-    redis.expect(ask()).answers(held_for(60'000));
-    EXPECT_FALSE(lock.try_lock(ec));
-    EXPECT_FALSE(ec);
-}
-
 // If the server did not know the script, its text would follow only after WAIT, which would count an earlier write.
-TEST_F(ReplicaCount, follows_a_script_with_its_whole_text) {
-    auto options = on_a_replica();
-    options.fenced = true;
-    pipelined_lock fenced{redis, "k", options};
-    redis
-        .expect({"EVAL", std::string{protocol::exclusive::acquire_fenced_script.text}, "2", "k", "{k}:distlock.fence",
-                 capture(token), "10000"})
-        .answers(reply::integer(1));
-    redis.expect(wait()).answers(reply::integer(1));
-    EXPECT_TRUE(fenced.try_lock(ec));
-    redis.expect(del(same_as(token))).answers(yes());
-}
-
-TEST_F(ReplicaCount, is_not_asked_for_if_the_attempt_was_not_sent) {
-    redis.expect(set(any())).fails(errc::unreachable);
-    EXPECT_FALSE(lock.try_lock(ec));
-    EXPECT_EQ(ec, errc::unreachable);
-}
-
 /// Sends WAIT aside, as our own connections do.
 struct waiting_aside : scripted_pipeline {
     reply execute_and_wait(std::span<const std::string_view> change, std::span<const std::string_view> blocking,
@@ -127,8 +110,7 @@ class ReplicaCountAside : public ReplicaCount {
 protected:
     auto& expect_grant_and_extension() {
         conn.expect(set(capture(token))).after(10ms);
-        return conn.expect(
-            {"EVAL", std::string{protocol::exclusive::extend_script.text}, "1", "k", same_as(token), "10000"});
+        return conn.expect(extension());
     }
 
     waiting_aside conn;
@@ -150,17 +132,14 @@ TEST_F(ReplicaCountAside, is_not_asked_for_if_the_lock_is_busy) {
     EXPECT_FALSE(ec);
 }
 
-TEST_F(ReplicaCountAside, short_outages_do_not_add_up_if_the_replicas_are_back_in_between) {
-    for (const bool asks_for_holder : {true, true, false, true}) {
+// A question for the replicas needs a write and a connection, and hundreds of threads may be waiting.
+TEST_F(ReplicaCountAside, is_not_asked_for_between_two_turns) {
+    for (int turn = 0; turn < 2; ++turn) {
         expect_grant_and_extension().answers(yes());
         conn.expect(wait()).answers(reply::integer(0));
         conn.expect(del(same_as(token))).answers(yes());
         conn.expect(set(any())).answers(reply::nil()).after(6s);
-        conn.expect({"EVAL", std::string{protocol::exclusive::touch_script.text}, "1", "k"}).answers(yes());
-        conn.expect(wait()).answers(reply::integer(1));
-        if (asks_for_holder) {
-            conn.expect(ask()).answers(held_for(60'000));
-        }
+        conn.expect(ask()).answers(held_for(60'000));
     }
     expect_grant_and_extension().answers(yes());
     conn.expect(wait()).answers(reply::integer(1));
@@ -189,39 +168,27 @@ TEST_F(ReplicaCountAside, without_a_reply_is_tried_once_more_with_a_new_grant) {
     EXPECT_NE(aside.last_error().find("cannot ask for the replicas"), std::string::npos);
 }
 
-/// Does not count replies, so each of them has to be read.
-struct replicated_pipeline : scripted_pipeline {
-    void sent() = delete;
-};
-
-TEST_F(ReplicaCount, for_a_busy_lock_is_not_taken_for_the_reply_to_the_next_attempt) {
-    replicated_pipeline conn;
-    plain_lock<replicated_pipeline> other{conn, "k", on_a_replica()};
-    for (const bool asks_for_holder : {true, true, false}) {
-        conn.expect(set(any())).answers(reply::nil());
-        conn.expect(wait()).answers(reply::integer(0));
-        if (asks_for_holder) {
-            conn.expect(ask()).answers(held_for(60'000));
-        }
+TEST_F(ReplicaCount, fails_if_one_of_its_two_commands_does) {
+    for (const auto why : {errc::unreachable, errc::unknown_outcome}) {
+        redis.expect(set(capture(token)));
+        redis.expect(extension()).fails(errc::unreachable);
+        redis.expect(del(any())).answers(yes());
+        expect_grant_and_wait().fails(why);
+        redis.expect(del(any())).answers(yes());
+        EXPECT_FALSE(lock.try_lock(ec));
+        EXPECT_EQ(ec, errc::not_replicated);
     }
-    conn.expect(set(capture(token)));
-    conn.expect(wait()).answers(reply::integer(1));
-    other.lock();
-    conn.expect(del(same_as(token))).answers(yes());
 }
 
-TEST_F(ReplicaCount, after_an_error_reply_is_not_taken_for_the_next_grant) {
-    replicated_pipeline conn;
-    auto options = on_a_replica();
-    options.fenced = true;
-    plain_lock<replicated_pipeline> fenced{conn, "k", options};
-    for (const auto& answer : {reply::error("NOREPLICAS"), reply::error("READONLY"), reply::integer(1'700'000)}) {
-        conn.expect_any("EVAL").answers(answer);
-        conn.expect(wait()).answers(reply::integer(1));
-    }
-    fenced.lock();
-    EXPECT_EQ(fenced.fence(), 1'700'000U);
-    conn.expect(del(any())).answers(yes());
+TEST_F(ReplicaCount, does_not_take_a_reply_that_was_left_on_the_connection_for_a_grant) {
+    uncounted_pipeline conn;
+    conn.expect({"PING"}).answers(reply::status("OK"));
+    conn.send(std::vector<std::string_view>{"PING"}, manual_clock::now() + 1s, ec);
+    plain_lock<uncounted_pipeline> next{conn, "k", on_a_replica()};
+    conn.expect(set(any())).answers(reply::nil());
+    conn.expect(ask()).answers(held_for(60'000));
+    EXPECT_FALSE(next.try_lock(ec));
+    EXPECT_FALSE(ec);
 }
 
 } // namespace

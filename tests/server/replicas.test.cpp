@@ -27,7 +27,9 @@
 #include <iterator>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <span>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <system_error>
@@ -150,18 +152,21 @@ TEST_F(Replicas, are_waited_for_by_every_kind_of_lock) {
     replicas[0]->resume();
 }
 
-TEST_F(Replicas, get_a_write_to_confirm_from_a_waiter_without_a_change_to_the_lock) {
-    primary_admin.set("held", "theirs", 1h);
-    for (const auto* const key : {"held", "free"}) {
-        const auto before = primary_admin.info("master_repl_offset");
-        EXPECT_TRUE(primary_admin.command({"EVAL", std::string{protocol::exclusive::touch_script.text}, "1", key})
-                        .is_integer(1));
-        EXPECT_NE(primary_admin.info("master_repl_offset"), before);
+TEST_F(Replicas, that_are_missing_do_not_turn_a_stop_into_an_unknown_outcome) {
+    redis_lock lock{redis, "k", {.replicas = 3, .replica_timeout = 300ms, .give_up_after = 1h}};
+    std::error_code ec;
+    {
+        const std::jthread waiter{[&](const std::stop_token& stop) { lock.lock(stop, ec); }};
+        std::set<std::string> tokens;
+        EXPECT_TRUE(eventually([&] {
+            if (const auto token = primary_admin.get("k")) {
+                tokens.insert(*token);
+            }
+            return tokens.size() >= 2 && primary_admin.info("blocked_clients") == "1";
+        }));
     }
-    EXPECT_EQ(primary_admin.get("held"), "theirs");
-    const auto left = primary_admin.command({"TTL", "held"}).as_integer();
-    EXPECT_TRUE(left > 3500 && left <= 3601) << left;
-    EXPECT_FALSE(primary_admin.exists("free"));
+    EXPECT_EQ(ec, errc::cancelled);
+    EXPECT_FALSE(primary_admin.exists("k"));
 }
 
 TEST_F(Replicas, need_a_connection_that_can_send_before_it_reads) {

@@ -48,8 +48,8 @@ mistake(no_clean_up redis_lock engine/lease.hpp "releaser_.owe(token_, now + Pro
         "if (!PLANTED(no_clean_up)) { @TEXT@ }")
 mistake(no_answer_is_busy redis_lock engine/acquirer.hpp "            lease_.owe_token(now);\n            if (ec == errc::protocol) {"
         "if (PLANTED(no_answer_is_busy)) { ec.clear(); return outcome::busy; }\n@TEXT@")
-mistake(late_grant_kept "redis_lock;fair_lock;redlock" engine/acquirer.hpp "if (now >= validity(sent, options_.ttl)) {"
-        "if (!PLANTED(late_grant_kept) && now >= validity(sent, options_.ttl)) {")
+mistake(late_grant_kept "redis_lock;fair_lock;redlock" engine/acquirer.hpp "if (now >= validity(got.sent, options_.ttl)) {"
+        "if (!PLANTED(late_grant_kept) && now >= validity(got.sent, options_.ttl)) {")
 mistake(release_unconfirmed_is_done redis_lock engine/releaser.hpp "        return outcome_;\n    }\n\n    bool posted()"
         "if (PLANTED(release_unconfirmed_is_done) && unconfirmed()) { settle_as(protocol::verdict::yes); }\n@TEXT@")
 mistake(refused_clean_up_is_paid redis_lock engine/releaser.hpp

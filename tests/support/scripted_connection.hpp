@@ -299,6 +299,11 @@ private:
     std::uint64_t received_ = 0;
 };
 
+/// Does not count its commands, so a lock cannot tell which one a reply belongs to.
+struct uncounted_pipeline : scripted_pipeline {
+    void sent() = delete;
+};
+
 static_assert(connection<scripted_connection> && !pipelined_connection<scripted_connection>);
 static_assert(pipelined_connection<scripted_pipeline>);
 
