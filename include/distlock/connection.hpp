@@ -40,7 +40,7 @@ namespace distlock {
 ///   Without this member a lock that waits with a stop token asks every 100 ms.
 /// - `void entrust(argv, deadline, ec)`: as `send` below, for the release of a lock, which may be carried out late and more than
 ///   once. The connection makes sure that the server gets the command, with the next command at the latest, even if `ec` says that
-///   it could not be sent now. Without this member a release is lost if the stream breaks and the lock object no longer exists.
+///   it could not be sent now. Without this member a release is lost if it is refused or the stream breaks, and the lock is not used again.
 /// - `duration spare_time() const`: for a transport that cannot reconnect, so that a time-out breaks it for good. A waiting lock allows `await`
 ///   to take this much longer than usual, and does not try again after an `ec`.
 /// - `const void* unshared() const`: identifies the stream, for example by `this`. Any thread may call it. A lock then refuses a watchdog that
@@ -56,16 +56,17 @@ concept connection = requires(C& c, std::span<const std::string_view> argv, leas
 /// A transport that can send a command without waiting for its reply, so that unlock() need not wait.
 ///
 /// `send` sets `ec` as `execute` does. `receive` returns the oldest outstanding reply; when it sets `ec`, all outstanding replies are
-/// lost. `execute` reads past outstanding replies and returns its own.
+/// lost. If there is none, it sets `ec` at once. `execute` reads past outstanding replies and returns its own.
 ///
 /// Some commands have to share a stream. A command that is sent while a reply is outstanding must go over the same stream as the
-/// unanswered command, or fail. So the server carries out an unlock() before the next lock(), and a WAIT counts the grant before it.
+/// unanswered command, or fail. So the server carries out an unlock() before the next lock(), and a WAIT counts the write before it.
 /// The command after an `errc::unknown_outcome` undoes what the unanswered command may still do, so it must go over the same stream,
 /// or over a new one after the old one was closed. Commands that do not depend on each other in this way may use different streams.
 ///
 /// Optional: `std::uint64_t sent() const` and `received() const`, running totals of commands sent and of replies
-/// received or lost. Without them, each lock object needs a connection that nobody else uses, and lock() first waits for the reply to
-/// the last unlock().
+/// received or lost. Without them, each lock object needs a connection that nobody else uses while it exists, and lock() and the
+/// destructor wait for the reply to the last unlock(). A wrapper around one of our connections should forward both, and `entrust`: ours keep
+/// outstanding replies, also after `execute` or an `ec`. Otherwise two lock objects that share the wrapper may miscount their `replicas`.
 template <class C>
 concept pipelined_connection = connection<C> &&
     requires(C& c, std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {

@@ -58,6 +58,34 @@ TEST_F(RenewalBatchPipelined, sends_all_in_half_of_the_time_before_it_reads_a_re
     EXPECT_EQ(redis.calls().back().deadline, begun + 500ms);
 }
 
+using RenewalBatchUncounted = batch_test<uncounted_pipeline>;
+
+TEST_F(RenewalBatchUncounted, does_not_take_a_later_reply_for_a_lost_one) {
+    expect_renewal("a");
+    expect_renewal("b").fails(errc::unreachable);
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(1, 2));
+    EXPECT_FALSE(is_renewed(a));
+    EXPECT_TRUE(is_renewed(c));
+}
+
+struct pipeline_without_drop : uncounted_pipeline {
+    void drop() = delete;
+};
+using RenewalBatchWithoutDrop = batch_test<pipeline_without_drop>;
+
+TEST_F(RenewalBatchWithoutDrop, skips_the_replies_that_an_exception_has_left) {
+    make_needless(c);
+    expect_renewal("a").meanwhile(run_out_of_memory);
+    expect_renewal("b");
+    send();
+    expect_renewal("a").answers(taken());
+    expect_renewal("b");
+    send();
+    EXPECT_FALSE(is_renewed(a));
+    EXPECT_TRUE(is_renewed(b));
+}
+
 struct pipeline_to_one_server : scripted_pipeline {
     static constexpr bool has_one_server = true;
 };

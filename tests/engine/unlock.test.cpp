@@ -20,7 +20,6 @@ protected:
 };
 
 // Sends the whole script, because nobody may read the reply and repeat the command after NOSCRIPT.
-// So it has to carry the script's text: nobody would read that the server does not know it.
 TEST_F(Unlock, sends_and_does_not_wait) {
     redis.expect(by_text(protocol::exclusive::release_script, same_as(token))).answers(yes()).after(1h);
     lock.unlock();
@@ -187,6 +186,16 @@ TEST_F(Unlock, the_destructor_sends_and_does_not_wait) {
     }
     EXPECT_EQ(other.sent(), 2U);
     EXPECT_EQ(manual_clock::elapsed(), 0ns);
+    redis.expect(del(same_as(token))).answers(yes());
+}
+
+TEST_F(Unlock, the_destructor_leaves_no_reply_on_a_transport_that_does_not_count) {
+    uncounted_pipeline conn;
+    plain_lock<uncounted_pipeline> brief{conn, "k", {.ttl = 10s}};
+    conn.expect(set(any()));
+    brief.lock();
+    conn.expect_any("EVAL").answers(reply::error("NOREPLICAS")).after(300ms);
+    conn.expect_any("EVAL").answers(yes()).meanwhile([] { EXPECT_EQ(manual_clock::elapsed(), 300ms); });
     redis.expect(del(same_as(token))).answers(yes());
 }
 

@@ -85,6 +85,7 @@ public:
             if constexpr (exchange<Conn>::can_overlap) {
                 ask_side_by_side(all);
             } else if constexpr (exchange<Conn>::pipelined) {
+                skip_unread_replies();
                 ask_together(all, false);
                 ask_together(all, true);
             } else {
@@ -95,6 +96,7 @@ public:
             for (auto& each : all) {
                 if (each.is_asked) {
                     no_answer(each, errc::unknown_outcome);
+                    ++unread_;
                 }
             }
         }
@@ -133,9 +135,18 @@ private:
                 }
                 if (ec) {
                     no_answer(each, ec);
+                    // The earlier replies may be lost now. Without counts, later ones would be taken for them.
+                    if constexpr (!exchange<Conn>::counted) {
+                        read_replies(all);
+                    }
                 }
             }
         }
+        read_replies(all);
+    }
+
+    void read_replies(std::span<entry> all) {
+        std::error_code ec;
         for (auto& each : all) {
             if (each.is_asked) {
                 asked_at_ = Clock::now();
@@ -152,6 +163,13 @@ private:
                     answered(each, answer, server_);
                 }
             }
+        }
+    }
+
+    /// Without counts, a reply that an exception has left behind would confirm another lease.
+    void skip_unread_replies() {
+        for (std::error_code lost; !exchange<Conn>::counted && unread_ > 0; --unread_) {
+            server_.collect(0, deadline_, lost);
         }
     }
 
@@ -253,6 +271,7 @@ private:
     time_point deadline_{};
     time_point asked_at_{};    // when the current exchange began
     std::uint64_t stream_ = 0; // exchange::next_stream() when the batch began
+    std::size_t unread_ = 0;   // at most so many replies were left by exceptions
     result result_;
 };
 
