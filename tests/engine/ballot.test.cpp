@@ -341,9 +341,45 @@ TEST_F(Ballot, finishes_connecting_for_a_second_at_most_or_until_a_stop) {
     c.connects_in(1h);
     ballot->finish_connecting(manual_clock::start());
     EXPECT_EQ(manual_clock::elapsed(), 1s);
+    ballot->finish_connecting(manual_clock::now());
+    EXPECT_EQ(manual_clock::elapsed(), 1s) << "that has just been in vain";
+    manual_clock::advance(1s);
     request_stop();
     ballot->finish_connecting(manual_clock::now());
-    EXPECT_EQ(manual_clock::elapsed(), 1s);
+    EXPECT_EQ(manual_clock::elapsed(), 2s);
+}
+
+TEST_F(Ballot, finishes_connecting_after_an_extension_has_given_up_but_not_for_a_master_that_has_refused) {
+    c.connects_in(400ms);
+    two_answer(done);
+    EXPECT_EQ(time_for(extension), patience);
+    a.is_down = true;
+    manual_clock::at(200ms, [this] {
+        a.is_down = false;
+        a.connects_in(1h);
+    });
+    ballot->finish_connecting(manual_clock::now());
+    EXPECT_EQ(manual_clock::elapsed(), 400ms);
+}
+
+// In a program that seldom locks, each attempt times out between two calls.
+TEST_F(Ballot, finishes_connecting_even_if_the_last_attempt_has_failed) {
+    absent_master only;
+    only.connects_in(300ms);
+    detail::ballot<absent_master, manual_clock>{std::array{&only}, waiting(patience)}.finish_connecting(
+        manual_clock::now());
+    EXPECT_EQ(manual_clock::elapsed(), 300ms);
+}
+
+TEST_F(Ballot, waits_for_a_connection_that_can_save_an_adoption) {
+    protocol::command adoption;
+    protocol::redlock{}.adopt(adoption, "k", "token", 10s);
+    const auto ours = reply::array({reply::integer(10'000), reply::integer(0)});
+    a.answers(ours);
+    b.answers(not_ours);
+    c.answers(ours, 10ms).connects_in(500ms);
+    EXPECT_EQ(time_for(adoption), 510ms);
+    EXPECT_FALSE(ec);
 }
 
 TEST_F(Ballot, reports_a_confirmed_extension_well_before_its_deadline) {
@@ -387,6 +423,26 @@ TEST_F(Ballot, on_a_release_needs_one_answer_if_the_other_masters_cannot_hold_th
     c.connects_in(1h);
     EXPECT_EQ(time_for(release), 305ms);
     EXPECT_EQ(answer, done);
+}
+
+TEST_F(Ballot, on_a_release_waits_for_a_connection_without_which_no_majority_is_free) {
+    const auto time_if = [&](const reply& vote, const reply& first, const reply& second,
+                             lease_clock::duration limit = 10s) {
+        std::array<entrusting_master, 3> all;
+        detail::ballot<entrusting_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, waiting(patience)};
+        all[0].answers(ok).answers(first);
+        all[1].answers(vote).answers(second);
+        over.ask(acquire, manual_clock::now() + 10s, ec);
+        const auto begun = manual_clock::now();
+        all[2].connects_in(500ms);
+        over.ask(release, begun + limit, ec);
+        return manual_clock::now() - begun;
+    };
+    EXPECT_EQ(time_if(ok, done, not_ours), 500ms);
+    EXPECT_EQ(time_if(ok, done, not_ours, 300ms), 300ms);
+    EXPECT_EQ(time_if(ok, done, done), 5ms);
+    EXPECT_EQ(time_if(ok, no_key, no_key), 5ms) << "the lease has expired";
+    EXPECT_EQ(time_if(busy, done, not_ours), patience + 5ms) << "it only undoes an attempt";
 }
 
 TEST_F(Ballot, on_a_release_waits_for_connections_to_masters_that_may_hold_the_lock) {

@@ -119,6 +119,14 @@ struct entrusting_master : fake_master {
     int entrusted = 0;
 };
 
+/// One whose last attempt to connect has failed.
+struct absent_master : fake_master {
+    static bool has_failed() { return true; }
+    static void wait_any(std::span<absent_master* const> several, time_point until) {
+        fake_master::wait_any(std::vector<fake_master*>(several.begin(), several.end()), until);
+    }
+};
+
 /// A test with its own clock, the kinds of commands that a quorum treats differently, and the usual replies.
 class masters_test : public testing::Test {
 protected:

@@ -175,10 +175,7 @@ TEST_F(Voter, may_hold_an_adopted_lock_although_it_could_not_be_asked) {
 }
 
 TEST_F(Voter, is_not_owed_the_releases_of_all_locks_that_are_adopted_while_it_is_away) {
-    struct absent_master : fake_master {
-        static bool has_failed() { return true; }
-        static void wait_any(std::span<absent_master* const> /*which*/, time_point /*until*/) {}
-    } absent;
+    absent_master absent;
     detail::voter<absent_master, manual_clock> other{absent, vote, patience};
     protocol::command adoption;
     protocol::redlock{}.adopt(adoption, "k", "token", 10s);

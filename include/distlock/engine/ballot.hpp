@@ -62,9 +62,13 @@ public:
     /// An extension that most masters have confirmed also restores the key on masters that have lost it or never had it. A master that
     /// could not be reached for a release gets it as soon as possible.
     reply ask(protocol::command& command, time_point deadline, std::error_code& ec) {
+        const bool is_undo = left_parts_; // a waiter must not miss its turn over that
         begin(command, deadline);
         while (!go_on()) {
             wait();
+        }
+        if (!is_undo && may_have_left_a_deciding_key()) {
+            finish_connecting(begun_, deadline); // a new connection repeats the release
         }
         return result(ec);
     }
@@ -109,7 +113,7 @@ public:
         }
         if (stage_ == stage::last_moment && (now >= until_ || !deserves_a_moment())) {
             if (is_extended() && deserves_a_moment()) {
-                of_quorum_->awaited_in_vain(now);
+                of_quorum_->for_extensions.was_in_vain(now);
             }
             count();
         }
@@ -182,20 +186,24 @@ public:
         return are_settled;
     }
 
-    /// Waits for masters that are connecting, unless their last attempt has failed. Ends a second after `since` at the latest.
-    void finish_connecting(time_point since) {
-        for (auto now = Clock::now(); now < since + longest_connecting && !is_stopped(); now = Clock::now()) {
-            waiting_.clear();
-            for (auto& each : masters_) {
-                if (!each.stays_away() && each.connection().ready(now) == readiness::later) {
-                    waiting_.push_back(&each.connection());
-                }
-            }
-            if (waiting_.empty()) {
+    /// Waits for masters that are connecting, unless that has just been in vain. Ends a second after `since` at the latest, or at `deadline`.
+    void finish_connecting(time_point since, time_point deadline = time_point::max()) {
+        if (!of_quorum_->for_split_votes.is_worth_it(Clock::now())) {
+            return;
+        }
+        waiting_.clear();
+        for (auto& each : masters_) {
+            waiting_.push_back(&each.connection());
+        }
+        const auto until = since + longest_connecting;
+        for (auto now = Clock::now(); now < until; now = Clock::now()) {
+            std::erase_if(waiting_, [now](master* each) { return each->ready(now) != readiness::later; });
+            if (waiting_.empty() || now >= deadline || is_stopped()) {
                 return;
             }
-            master::wait_any(std::span<master* const>{waiting_}, since + longest_connecting);
+            master::wait_any(std::span<master* const>{waiting_}, std::min(until, deadline));
         }
+        of_quorum_->for_split_votes.was_in_vain(until);
     }
 
     /// From now on a requested stop ends the wait for replies. `stop` must live until the next call; nullptr: no stop.
@@ -253,8 +261,8 @@ private:
         }
         const auto answers = votes_.count(vote::state::yes) + votes_.count(vote::state::no);
         // Once most masters have answered, the others get no extra time for connecting. We could still win with their votes, but
-        // meanwhile we would keep ours from other contenders. An extension does wait, because the lease depends on it.
-        const bool is_answered = answers >= votes_.needed() && !protocol::redlock::extends(*command_);
+        // meanwhile we would keep ours from other contenders. But we do wait if a lease depends on it.
+        const bool is_answered = answers >= votes_.needed() && !protocol::redlock::keeps(*command_);
         const auto longest = is_answered ? begun_ + lease_clock::duration{of_quorum_->usual()} : time_point::max();
         if (one.is_asked()) {
             return std::min(longest, one.answers_by());
@@ -265,6 +273,15 @@ private:
         const bool has_nothing_to_release = protocol::redlock::gives_back(*command_) && !one.may_hold() && answers > 0;
         const auto rest = std::max<lease_clock::duration>(patience_, longest_connecting - one.waited_for());
         return one.is_connecting() && !has_nothing_to_release ? std::min(longest, begun_ + rest) : time_point{};
+    }
+
+    /// True if a release counts as done, but has missed a master that we have no connection to, and has freed no majority. Our key there and
+    /// another old one could keep everybody out.
+    bool may_have_left_a_deciding_key() const noexcept {
+        const auto freed = votes_.count(vote::state::yes);
+        return can_hand_over && protocol::redlock::gives_back(*command_) && !ec_ && freed > 0 &&
+               freed < votes_.needed() &&
+               std::ranges::any_of(masters_, [](const auto& each) { return each.may_hold() && !each.is_asked(); });
     }
 
     bool is_extended() const noexcept {
@@ -282,7 +299,7 @@ private:
         const bool gives_back = protocol::redlock::gives_back(*command_);
         return std::ranges::any_of(masters_, [&](const auto& each) {
             const bool may_be_back =
-                is_extended() ? of_quorum_->awaits_connections(looked_at_) : each.waited_for() < moment();
+                is_extended() ? of_quorum_->for_extensions.is_worth_it(looked_at_) : each.waited_for() < moment();
             return each.is_connecting() && (may_be_back || (gives_back && each.may_hold()));
         });
     }
@@ -294,8 +311,8 @@ private:
         }
         const auto yes = votes_.count(vote::state::yes);
         const auto no = votes_.count(vote::state::no);
-        // An extension whose votes are split still needs the slow masters.
-        const auto answers = protocol::redlock::extends(*command_) ? std::max(yes, no) : yes + no;
+        // A lease whose votes are split still needs the slow masters.
+        const auto answers = protocol::redlock::keeps(*command_) ? std::max(yes, no) : yes + no;
         if (answers >= votes_.needed()) {
             latest_round_ = took;
             missed_since_ = time_point::max();

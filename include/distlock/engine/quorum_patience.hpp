@@ -10,6 +10,16 @@
 
 namespace distlock::detail {
 
+/// A wait that is skipped for a second after it has been in vain: one thread may go through many locks in a row.
+class optional_wait {
+public:
+    bool is_worth_it(lease_clock::time_point now) const noexcept { return now >= from_.load(); }
+    void was_in_vain(lease_clock::time_point now) noexcept { from_ = now + std::chrono::seconds{1}; }
+
+private:
+    std::atomic<lease_clock::time_point> from_{};
+};
+
 /// How long the rounds of a quorum wait for a master. As a rule that is quorum_options::patience. But where packets get lost, most masters are often
 /// late together, and one round after the other would be thrown away. So it is longer for a while if they turn out to be late, not gone.
 /// Any thread may use it.
@@ -35,12 +45,8 @@ public:
         }
     }
 
-    /// Extensions wait for a master that is connecting. After such a wait has been in vain, none does for a second: one thread may extend many
-    /// leases in a row.
-    /// @{
-    bool awaits_connections(time_point now) const noexcept { return now >= awaits_connections_from_.load(); }
-    void awaited_in_vain(time_point now) noexcept { awaits_connections_from_ = now + std::chrono::seconds{1}; }
-    /// @}
+    /// The waits for a master that is connecting. Extensions give it less time than split votes do, so each kind decides for itself.
+    optional_wait for_extensions, for_split_votes;
 
 private:
     static constexpr int factor = 5;
@@ -50,7 +56,6 @@ private:
 
     const milliseconds usual_;
     std::atomic<time_point> were_only_late_before_{};
-    std::atomic<time_point> awaits_connections_from_{};
     std::atomic<time_point> is_longer_until_{};
 };
 

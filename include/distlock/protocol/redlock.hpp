@@ -241,6 +241,8 @@ return 2)",
     static bool extends(const command& asked) noexcept {
         return asked.is(extend_script) || asked.is(exclusive::extend_script);
     }
+    /// Whether the command is about a lease that exists already, and is to go on.
+    static bool keeps(const command& asked) noexcept { return extends(asked) || asked.is(adopt_script); }
     /// Gives a confirmed extension the argument that rejoin_script needs as well.
     static void allow_rejoining(command& confirmed, milliseconds longest) { confirmed.add(longest.count()); }
 
