@@ -714,6 +714,15 @@ TEST_F(Conversation, logs_in_again_for_a_lock_if_scripts_were_forbidden) {
     }
 }
 
+TEST_F(Conversation, goes_by_a_recent_login_that_forbids_scripts_if_the_caller_has_no_time_for_another) {
+    there.rights = "-NOPERM no scripts\r\n";
+    open();
+    EXPECT_EQ(ask({"SET", "a", "1"}, false, 5ms)->answer, reply::error("NOPERM no scripts"));
+    waiting_clock::time += 1s;
+    wait(ask({"SET", "a", "1"}, false, 5ms));
+    EXPECT_EQ(there.streams, 2);
+}
+
 TEST_F(Conversation, does_not_abandon_connecting_because_scripts_were_forbidden) {
     there.rights = "-NOPERM no scripts\r\n";
     open();
