@@ -892,6 +892,21 @@ TEST_F(asio_test, TellsOfALossWhileTheExtensionThatShortenedTheLeaseIsUnanswered
     });
 }
 
+TEST_F(asio_test, TellsOfALossThatANewAttemptNoticesFirst) {
+    run([&]() -> task {
+        asio_lock lock{redis, "k", {.ttl = 500ms}};
+        co_await lock.async_lock();
+        std::optional<loss_reason> told;
+        lock.async_lost([&](std::error_code /*ec*/, loss_reason why) { told = why; });
+        co_await pause();
+        for (const auto end = lock.valid_until(); lease_clock::now() <= end;) { // holds up the event loop
+        }
+        co_await lock.async_lock();
+        co_await until([&] { return told.has_value(); });
+        EXPECT_EQ(told, loss_reason::expired);
+    });
+}
+
 TEST_F(asio_test, TellsOfALostLease) {
     run([&]() -> task {
         lock_options how{.ttl = 300ms, .watchdog = redis.watchdog()};

@@ -8,15 +8,12 @@
 #include "distlock/asio/waiting_room.hpp"
 #include "distlock/clock.hpp"
 #include "distlock/detail/fork.hpp"
-#include "distlock/detail/limits.hpp"
 #include "distlock/detail/message.hpp"
-#include "distlock/engine/hold.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
 #include "distlock/lock_options.hpp"
 #include "distlock/outcome.hpp"
 
-#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <cstdint>
@@ -90,8 +87,6 @@ struct asio_state {
     fiber_clock::monitor lease{};           // notified when the lease is released or its end changes
     std::atomic<std::uint64_t> attempts{0}; // the last one has the present lease, if there is one
     std::stop_source gone{};                // stopped when the program destroys its lock object
-    // An extension shortens the lease before it is answered, but not to less than this.
-    lease_clock::time_point may_end_at = lease_clock::time_point::max();
     const std::shared_ptr<asio_view> seen = std::make_shared<asio_view>();
 };
 
@@ -182,10 +177,8 @@ struct asio_work {
         return [ttl](const handle& its, const started<bool>& op) {
             its->turn.lock();
             conclude<bool>(its, *op, [&](std::error_code& ec) {
-                its->may_end_at = validity(fiber_clock::now(), std::clamp(ttl, shortest_ttl, longest_ttl));
-                its->lease.notify_all();
+                its->lease.notify_all(); // an extension may shorten the lease before it is answered
                 const bool is_ours = its->lock.extend(ttl, ec);
-                its->may_end_at = lease_clock::time_point::max();
                 its->lease.notify_all();
                 return is_ours;
             });
@@ -198,16 +191,21 @@ struct asio_work {
             const auto attempt = its->attempts.load();
             const bool was_held = its->lock.owns_lock();
             const auto call = [&me = *fiber::current()] { me.call(); };
-            const std::stop_callback<decltype(call)> on_loss{its->lock.stop_token(), call};
+            std::atomic why = loss_reason::none; // the lock may have a new lease before this fiber goes on
+            const auto note = [&] {
+                why = its->lock.lost();
+                call();
+            };
+            const std::stop_callback<decltype(note)> on_loss{its->lock.stop_token(), note};
             const std::stop_callback<decltype(call)> on_cancel{op->stop(), call};
             turn.unlock();
             const std::lock_guard lease{its->lease};
             while (!op->stop().stop_requested() && its->attempts == attempt && its->lock.owns_lock()) {
-                const auto soon = fiber_clock::now() + std::chrono::milliseconds{1};
-                its->lease.wait_until(std::min(its->lock.valid_until(), std::max(its->may_end_at, soon)));
+                its->lease.wait_until(its->lock.valid_until());
             }
-            if (its->attempts == attempt && (!was_held || its->lock.lost() != loss_reason::none)) {
-                op->finish({}, nullptr, its->lock.lost());
+            const auto reason = its->attempts == attempt ? its->lock.lost() : why.load();
+            if (!was_held || reason != loss_reason::none) {
+                op->finish({}, nullptr, reason);
             } else {
                 op->cancel();
             }
