@@ -30,6 +30,15 @@ int supervise(const options& chosen, int socket, const sigset_t& blocked, const 
     }
 }
 
+/// Waits for its end, and wakes it whenever somebody suspends it. Returns its status.
+int reap(pid_t process) {
+    int status = 0;
+    while (waitpid(process, &status, WUNTRACED) > 0 && WIFSTOPPED(status)) {
+        kill(process, SIGCONT);
+    }
+    return status;
+}
+
 } // namespace
 
 supervisor::supervisor(const options& chosen, const release_function& release) {
@@ -58,7 +67,7 @@ supervisor::supervisor(const options& chosen, const release_function& release) {
 supervisor::~supervisor() {
     close(socket_);
     if (process_ > 0) {
-        waitpid(process_, nullptr, 0);
+        reap(process_);
     }
 }
 
@@ -82,8 +91,7 @@ last_word supervisor::read_last_word() const {
 }
 
 int supervisor::wait() {
-    int status = 0;
-    waitpid(process_, &status, 0);
+    const int status = reap(process_);
     process_ = -1;
     if (WIFEXITED(status)) {
         return WEXITSTATUS(status);

@@ -15,6 +15,10 @@ start() {
     "$with_lock" "$@" 2>"$folder/err" &
     pid=$!
 }
+# Sets $second to the child of $pid.
+find_second() {
+    second=$(grep -ls "^PPid:.$pid\$" /proc/[0-9]*/status | cut -d/ -f3) || true # other processes may end meanwhile
+}
 # ends <what> <exit code> [<part of its message>]
 ends() {
     local limit=$((SECONDS + 100))
@@ -389,11 +393,20 @@ nested)
     ! is_in_line || fail 'the inner one has waited until it was killed'
     cli del job >"$folder/del"
 
+    # If the second process is suspended, the wait can still be ended.
+    cli set job "somebody's" px 60000 >"$folder/set"
+    start job -- true
+    eventually is_in_line
+    find_second
+    kill -STOP "$second"
+    kill -TERM "$pid"
+    ends 'a waiter whose supervisor is suspended' 143
+
     # If the second process is killed during the wait, nothing runs, so --min-hold does not count.
     cli set job "somebody's" px 60000 >"$folder/set"
     start --ttl 1h --min-hold 1h job -- true
     eventually is_in_line
-    second=$(grep -ls "^PPid:.$pid\$" /proc/[0-9]*/status | cut -d/ -f3) || true # other processes may end meanwhile
+    find_second
     kill -KILL "$second"
     eventually grep -q '^State:.Z' "/proc/$second/status"
     cli del job >"$folder/del"
