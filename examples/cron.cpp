@@ -12,16 +12,18 @@
 #include <csignal>
 #include <cstdlib>
 #include <iostream>
+#include <sstream>
 #include <string>
 
 #include <sys/wait.h>
 
 int main(int argc, char** argv) try {
-    if (argc != 4) {
+    int seconds = 0;
+    if (std::istringstream text{argc == 4 ? argv[2] : ""}; !(text >> seconds) || !text.eof()) {
         std::cerr << "usage: cron URL SECONDS COMMAND\n";
         return 2;
     }
-    const std::chrono::seconds period{std::stoi(argv[2])};
+    const std::chrono::seconds period{seconds};
     const std::string command = argv[3];
 
     distlock::pool redis{argv[1]};

@@ -15,3 +15,6 @@ runs=$(wc -l <"$folder/runs")
 # Ctrl-C reaches only the command while that runs.
 run timeout 20 env --default-signal=INT "$1" "unix://$folder/socket" 1 'kill -INT $$'
 expect 'after Ctrl-C' "$code" 130
+
+run timeout 20 env --default-signal=INT "$1" "unix://$folder/socket" 5min 'kill -INT $$'
+expect 'with a unit behind the seconds' "$code" 2
