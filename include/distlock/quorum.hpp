@@ -5,6 +5,7 @@
 #include "distlock/connection.hpp"
 #include "distlock/detail/per_thread.hpp"
 #include "distlock/engine/ballot.hpp"
+#include "distlock/engine/exchange.hpp"
 #include "distlock/engine/quorum_patience.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/command.hpp"
@@ -136,6 +137,15 @@ public:
     std::string_view last_error() const noexcept { return last_of_this_thread().error; }
     /// Returns true if that command failed to take a lock, but some masters may hold the key for us.
     bool left_parts() const noexcept { return last_of_this_thread().left_parts; }
+
+    /// Identifies one of the masters' streams that two threads must not share, whatever their order; nullptr if there is none (connection.hpp).
+    const void* unshared() const noexcept {
+        const void* highest = nullptr;
+        for (const auto* const each : masters_) {
+            highest = std::max(highest, detail::unshared_by(*each), std::less<>{});
+        }
+        return highest;
+    }
 
     /// Returns another quorum of the same masters, with connections of its own.
     quorum another() const requires requires(const Conn& c) { new Conn(c.another()); }
