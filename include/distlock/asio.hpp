@@ -196,6 +196,8 @@ public:
     executor_type get_executor() const noexcept { return its_->server->on->executor(); }
 
 private:
+    friend detail::asio_term;
+
     static std::string_view first_key(const std::string& key, auto... /*permits*/) { return key; }
     static std::string_view first_key(const std::vector<std::string>& keys) {
         return keys.empty() ? std::string_view{} : keys.front();

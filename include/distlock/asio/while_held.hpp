@@ -14,6 +14,7 @@
 #include <asio/experimental/parallel_group.hpp>
 #endif
 
+#include <cstdint>
 #include <exception>
 #include <utility>
 
@@ -37,6 +38,35 @@ struct when_done_or_lost {
     process_mark process{};
 };
 
+/// The time for which one while_held() has the lock. The next one may begin while the cancelled work is still ending, and must not lose its lease
+/// then. (A user's class that only forwards to a lock does not show us its state.)
+class asio_term {
+public:
+    template <class AsioLock>
+    explicit asio_term([[maybe_unused]] AsioLock& lock) noexcept {
+        if constexpr (requires { lock.its_->seen; }) {
+            attempt_ = lock.its_->seen->term = lock.its_->seen->known;
+        }
+    }
+
+    template <class AsioLock>
+    void end(AsioLock& lock) const {
+        if constexpr (requires { lock.its_->seen; }) {
+            const auto& seen = *lock.its_->seen;
+            if (seen.known == seen.term && seen.term != attempt_) {
+                return;
+            }
+            if (!lock.owns_lock()) {
+                return AsioLock::work::release_if_lost(lock.its_);
+            }
+        }
+        lock.unlock();
+    }
+
+private:
+    std::uint64_t attempt_ = 0;
+};
+
 } // namespace detail
 
 /// Waits for a lock of asio.hpp, runs `work` while it is held, and releases it, even if `work` throws:
@@ -45,7 +75,8 @@ struct when_done_or_lost {
 ///
 /// Returns true when `work` is done. If the lease is lost, cancels `work`, waits for its end and returns false; lock.lost() says why. The same
 /// happens in a forked child. Give the lock a watchdog, which renews the lease. Throws what async_lock() throws, and what `work` throws unless the
-/// lease is lost. The lock has to live until this ends.
+/// lease is lost. The lock has to live until this ends. It then releases whatever lease the lock has, except that of a later while_held(). So while
+/// `work` is still ending, lock again only in that way.
 ///
 /// If several threads run the io_context, call this on a strand: Asio cannot cancel work that is running in another thread.
 /// The lease is no longer watched after the caller was cancelled, even if `work` ignores that, or after `work` has released the lock.
@@ -55,8 +86,9 @@ template <class AsioLock>
 detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<void> work) {
     namespace net = detail::net;
     co_await lock.async_lock(net::use_awaitable);
+    const detail::asio_term term{lock};
     if (!lock.owns_lock()) { // our executor was busy for too long
-        lock.unlock();
+        term.end(lock);
         co_return false;
     }
     const auto here = co_await net::this_coro::executor;
@@ -77,7 +109,7 @@ detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<v
         error = std::current_exception();
     }
     // Not in a destructor: if the io_context is destroyed before this has ended, the lock no longer exists.
-    lock.unlock();
+    term.end(lock);
     if (error && !is_lost) {
         std::rethrow_exception(error);
     }
