@@ -62,6 +62,26 @@ protected:
     std::error_code ec;
 };
 
+TEST_F(Borrower, a_wait_fails_if_it_has_not_shared_its_stream_with_the_unread_write_before_it) {
+    constexpr std::array<std::string_view, 3> count_replicas{"WAIT", "1", "50"};
+    for (const bool breaks : {true, false}) {
+        lock.send(take, in(5s), ec);
+        if (breaks) {
+            lock.execute(ping, in(5s), ec); // the write has its reply by now
+            lock.drop();
+        }
+        lock.send(count_replicas, in(5s), ec);
+        lock.receive(in(5s), ec);
+        EXPECT_FALSE(ec);
+        lock.receive(in(5s), ec);
+        EXPECT_EQ(ec == errc::unknown_outcome, breaks);
+    }
+    lock.drop();
+    lock.send(count_replicas, in(5s), ec);
+    lock.receive(in(5s), ec);
+    EXPECT_FALSE(ec) << "it follows no write that we know of";
+}
+
 // There may be no time for another connection, or the server may hang during a TLS handshake.
 TEST_F(Borrower, the_release_of_an_attempt_that_has_timed_out_follows_it_over_the_same_connection) {
     constexpr std::array<std::string_view, 2> release{"DEL", "k"};

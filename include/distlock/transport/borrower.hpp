@@ -112,9 +112,9 @@ public:
         if (ec) {
             over.give_up(*second);
             here().close_idle(); // what has broken one idle connection has probably broken them all
-        } else if (answer = finish_over(over, second, deadline, ec); !ec && first->stream != second->stream) {
-            ec = errc::unknown_outcome;
-            reason_ = "the connection broke between the two commands";
+        } else {
+            answer = finish_over(over, second, deadline, ec);
+            insist_on_stream(first->stream, *second, ec);
         }
         if (extra) {
             if (ec || !changed.is_integer(1)) { // it may lead to another server than the shared one does
@@ -149,6 +149,9 @@ public:
             ec = errc::unreachable;
             return nullptr;
         }
+        if (std::exchange(unfinished_, asked) && !argv.empty() && argv.front() == "WAIT") {
+            wait_behind_write_ = asked;
+        }
         return asked;
     }
     /// The same without waiting for a connection.
@@ -176,6 +179,13 @@ public:
         auto& over = common();
         auto answer = finish_over(over, asked, deadline, ec);
         open_attempt_ = asked->takes_a_lock && ec ? asked : nullptr;
+        if (asked == unfinished_) {
+            unfinished_.reset();
+        }
+        if (asked == wait_behind_write_) {
+            wait_behind_write_.reset();
+            insist_on_stream(stream_, *asked, ec);
+        }
         if (asked->is_settled() && asked->stream != 0 && std::exchange(stream_, asked->stream) != asked->stream) {
             address_ = over.address();
         }
@@ -339,6 +349,7 @@ private:
             bell_ = std::make_shared<sleeper<Clock>>();
             posted_.clear(); // the parent has sent these
             spare_.clear();
+            unfinished_.reset();
             process_.renew();
         }
         return of_->here();
@@ -369,6 +380,14 @@ private:
         ++sent_;
     }
     question<Clock>* next_posted() const noexcept { return posted_.empty() ? nullptr : posted_.front().get(); }
+
+    /// WAIT only counts what its own stream has written. Over a new one, it may report replicas that lack the write.
+    void insist_on_stream(std::uint64_t of_write, const question<Clock>& its_wait, std::error_code& ec) {
+        if (!ec && its_wait.stream != of_write) {
+            ec = errc::unknown_outcome;
+            reason_ = "the connection broke between the two commands";
+        }
+    }
 
     /// Closes our idle connections if the shared one cannot connect. The server may be full, and over TLS it does not say so.
     void make_room() {
@@ -502,7 +521,9 @@ private:
     process_mark process_{}; // the process that has used this object last
     bool is_asking_ = false;
     bool was_sent_ = true;
-    handle open_attempt_; // see take_open_attempt()
+    handle open_attempt_;      // see take_open_attempt()
+    handle unfinished_;        // the last command of start(), until its reply is read
+    handle wait_behind_write_; // a WAIT that has followed such a command
     const std::stop_token* stop_ = nullptr;
     lease_clock::duration expected_answer_{};
     typename conversation<Clock>::bell bell_ = std::make_shared<sleeper<Clock>>();
