@@ -399,6 +399,17 @@ TEST_F(Election, a_grant_that_outlasts_the_ttl_uses_the_place_up) {
     EXPECT_EQ(masters.ranks[8], 0);
 }
 
+TEST_F(Election, gives_up_if_its_ttl_is_always_too_short_even_if_the_lock_is_busy_in_between) {
+    elected_lock brief{masters, {.ttl = 100ms, .fenced = true}};
+    for (int turn = 0; turn < 3; ++turn) {
+        masters.plan.insert(masters.plan.end(),
+                            {round{reply::nil()}.after(6s), numbered.after(60ms),
+                             round{.error = errc::unknown_outcome}.after(60ms), round{reply::integer(1)}});
+    }
+    brief.lock(ec);
+    EXPECT_EQ(ec, errc::lease_too_short);
+}
+
 TEST_F(Election, says_that_the_lease_is_too_short_if_it_ends_before_the_confirmation) {
     masters.plan = {numbered, round{.error = errc::unknown_outcome}.after(1min)};
     EXPECT_FALSE(fenced.try_lock_for(10ms, ec));

@@ -168,6 +168,19 @@ TEST_F(ReplicaCountAside, without_a_reply_is_tried_once_more_with_a_new_grant) {
     EXPECT_NE(aside.last_error().find("cannot ask for the replicas"), std::string::npos);
 }
 
+TEST_F(ReplicaCountAside, that_is_never_answered_ends_a_wait_even_if_the_lock_is_busy_in_between) {
+    for (int turn = 0; turn < 3; ++turn) {
+        if (turn > 0) {
+            conn.expect(set(any())).answers(reply::nil()).after(6s);
+            conn.expect(ask()).answers(held_for(60'000));
+        }
+        expect_grant_and_extension().fails(errc::unknown_outcome);
+        conn.expect(del(any())).answers(yes());
+    }
+    aside.lock(ec);
+    EXPECT_EQ(ec, errc::not_replicated);
+}
+
 TEST_F(ReplicaCount, fails_if_one_of_its_two_commands_does) {
     for (const auto why : {errc::unreachable, errc::unknown_outcome}) {
         redis.expect(set(capture(token)));

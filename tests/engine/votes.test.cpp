@@ -70,6 +70,13 @@ TEST_F(Votes, that_are_split_between_contenders_are_a_busy_lock) {
     EXPECT_FALSE(ec);
 }
 
+TEST_F(Votes, of_only_half_of_the_masters_are_an_outage_but_enough_to_lose_a_lease) {
+    const auto lost = no(reply::integer(-1));
+    EXPECT_EQ(merged(release, of({lost, lost, silent(), silent()})), reply::integer(-1));
+    merged(acquire, of({no(), no(), silent(), silent()}));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
 TEST_F(Votes, tell_a_lock_that_another_owner_holds_from_one_that_nobody_has_a_quorum_for) {
     const auto held = [](int by) { return no(reply::integer(-by)); };
     EXPECT_TRUE(of({yes(), held(7), held(7)}).is_held());

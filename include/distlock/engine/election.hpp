@@ -84,6 +84,7 @@ private:
         if (const auto now = Clock::now(); ec == errc::lease_too_short && now >= lease_ends) {
             is_cut_off_ = true;
             wants_it_since_ = now;
+            pace.granted_in_vain(now);
         }
         return met;
     }

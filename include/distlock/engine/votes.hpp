@@ -100,8 +100,9 @@ public:
             return common_answer(asked);
         }
         const bool grants = protocol::redlock::grants(asked);
-        // If the votes are split between several contenders, none of them has a quorum. That counts as busy too.
-        if (size() - no < needed() || (grants && yes + no >= needed())) {
+        // If the votes are split between several contenders, none of them has a quorum. That counts as busy too. But without answers from a
+        // majority it is an outage, even if half of an even number have voted for a rival.
+        if (grants ? yes + no >= needed() : size() - no < needed()) {
             return negative_answer();
         }
         // A master that finds the lock busy may grant it later.
