@@ -599,6 +599,35 @@ TEST_F(ClusterBorrower, closes_its_connections_to_a_node_that_has_left) {
     EXPECT_EQ(servers[1].closes, 0);
 }
 
+TEST_F(ClusterBorrower, a_release_reaches_a_slot_that_was_missing_from_the_map) {
+    const auto as_usual = servers[0].answer;
+    bool is_missing = true;
+    for (auto& each : servers) {
+        each.answer = [&](const test::resp::argv& words) -> std::string {
+            return is_missing && words[0] == "CLUSTER" ? "*1\r\n*3\r\n:0\r\n:0\r\n*2\r\n$1\r\nn\r\n:0\r\n"
+                                                       : as_usual(words);
+        };
+    }
+    const auto nodes = make_nodes();
+    const auto use_another_slot = [&] {
+        std::string why;
+        std::optional<reply> refusal;
+        test::waiting_clock::time += 200ms;
+        nodes->master_of(0, no_deadline, {}, why, refusal);
+        nodes->see_to_releases();
+    };
+    nodes->keep(del, slot_of("k"), nullptr, false);
+    use_another_slot();
+    EXPECT_FALSE(is_served());
+    EXPECT_TRUE(lock.has_failed_at("k"));
+    is_missing = false;
+    for (int i = 0; i < 6; ++i) {
+        EXPECT_FALSE(servers[0].has_heard({"DEL", "k"})) << "one map a second is enough";
+        use_another_slot();
+    }
+    EXPECT_TRUE(servers[0].has_heard({"DEL", "k"}));
+}
+
 TEST_F(ClusterBorrower, a_release_is_kept_for_as_long_as_the_cluster_is_down) {
     master = 5;
     servers[5].answer = [map = servers[0].answer](const test::resp::argv& words) {

@@ -156,7 +156,7 @@ public:
     /// See exchange.
     bool has_failed_at(std::string_view key) {
         const auto* const master = here().last_master_of(slot_of(key));
-        return master != nullptr && at(*master).is_unresponsive();
+        return master == nullptr ? here().has_map() : at(*master).is_unresponsive();
     }
 
     /// See borrower.

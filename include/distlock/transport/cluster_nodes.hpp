@@ -114,6 +114,10 @@ public:
     /// After this time master_of() gives up, if it has an old map to go by. The next call goes on where it has stopped.
     lease_clock::duration longest_search() const noexcept { return longest_search_; }
 
+    bool has_map() {
+        const std::lock_guard guard{monitor_};
+        return !ever_listed_.empty();
+    }
     /// Returns the slot's master by the present map; nullptr if that has none.
     const node* last_master_of(std::uint16_t slot) {
         const std::lock_guard guard{monitor_};
@@ -221,6 +225,8 @@ public:
                 to != nullptr && (to != each.master || (!each.asked && now - each.asked_at > calm))) {
                 send(each, *to, false);
                 each.master = to;
+            } else if (to == nullptr && now - learned_at_ >= std::chrono::seconds{1}) {
+                is_stale_ = true; // the slot may have a master by now, and no command may ask for it
             }
             return false;
         });
@@ -329,6 +335,7 @@ private:
                       [&](const node* each) { return listed.contains(each) || !ever_listed_.contains(each); });
         departed_ = std::ssize(departed);
         masters_ = std::move(masters);
+        learned_at_ = Clock::now();
         for (const auto* const each : departed) {
             ask_last(*each); // they may outnumber the others, and their addresses may be silent
             // No command would close its connections. Those in use stay: it may be getting a slot again (ASK).
@@ -346,6 +353,7 @@ private:
     std::atomic<const node*> newest_{nullptr};
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
+    time_point learned_at_{};
     bool is_stale_ = true;
     // A node that has failed is in doubt until so many searches have ended.
     std::map<const node*, std::uint64_t> cleared_by_;
