@@ -65,8 +65,10 @@ concept connection = requires(C& c, std::span<const std::string_view> argv, leas
 ///
 /// Optional: `std::uint64_t sent() const` and `received() const`, running totals of commands sent and of replies
 /// received or lost. Without them, each lock object needs a connection that nobody else uses while it exists, and lock() and the
-/// destructor wait for the reply to the last unlock(). A wrapper around one of our connections should forward both, and `entrust`: ours keep
+/// destructor wait for the reply to the last unlock(). A wrapper around one of our connections should forward both, `await` and `entrust`: ours keep
 /// outstanding replies, also after `execute` or an `ec`. Otherwise two lock objects that share the wrapper may miscount their `replicas`.
+/// Wrappers that different threads use, a watchdog's included, each need `another()` connection, or they get each other's replies.
+/// Over a wrapper, the outcome of an unlock() is lost once a later reply is read, or after a thousand later unlock()s.
 template <class C>
 concept pipelined_connection = connection<C> &&
     requires(C& c, std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {

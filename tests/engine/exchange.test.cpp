@@ -291,6 +291,52 @@ TEST_F(Exchange, without_counters_the_reply_to_another_locks_release_is_no_grant
     EXPECT_FALSE(a.try_lock());
 }
 
+TEST_F(Exchange, replies_do_not_pile_up_in_a_wrapper_whose_execute_leaves_them) {
+    struct wrapper : silent {
+        void send(std::span<const std::string_view>, lease_clock::time_point, std::error_code&) { ++commands; }
+        reply receive(lease_clock::time_point, std::error_code&) {
+            ++replies;
+            return yes();
+        }
+        std::uint64_t sent() const { return commands; }
+        std::uint64_t received() const { return replies; }
+        std::uint64_t commands = 0;
+        std::uint64_t replies = 0;
+    } conn;
+    for (int i = 0; i < 3000; ++i) {
+        plain_lock<wrapper>{conn, "k"}.lock();
+    }
+    EXPECT_LT(conn.sent() - conn.received(), 1100U);
+
+    plain_lock<wrapper> recent{conn, "k"};
+    recent.lock();
+    recent.unlock();
+    plain_lock<wrapper>{conn, "k"}.lock();
+    EXPECT_EQ(recent.last_release(), release_outcome::released);
+}
+
+TEST_F(Exchange, without_counters_the_reply_to_a_release_does_not_use_up_the_time_of_the_next_attempt) {
+    uncounted_pipeline far;
+    plain_lock<uncounted_pipeline> lock{far, "k", {.ttl = 10s}};
+    far.expect(set(any())).after(150ms);
+    far.expect_any("EVAL").answers(yes()).after(150ms);
+    far.expect(set(any())).after(160ms);
+    far.expect_any("EVAL").answers(yes());
+    lock.lock();
+    lock.unlock();
+    EXPECT_TRUE(lock.try_lock_for(10ms, ec));
+    EXPECT_EQ(far.calls().back().deadline - far.calls().back().at, 300ms);
+}
+
+TEST_F(Exchange, without_counters_a_destructor_keeps_some_time_to_repeat_a_release_that_got_no_reply) {
+    uncounted_pipeline dead;
+    dead.expect(set(any()));
+    dead.expect_any("EVAL").after(1s).fails(errc::unknown_outcome);
+    dead.expect_any("EVAL").answers(yes());
+    plain_lock<uncounted_pipeline>{dead, "k", {.ttl = 10s}}.lock();
+    EXPECT_EQ(dead.calls().back().deadline, manual_clock::start() + 1100ms);
+}
+
 TEST_F(Exchange, a_lock_learns_the_distance_over_any_transport_and_undoes_an_attempt_in_one_round_trip) {
     scripted_connection far;
     blocking_lock lock{far, "k", {.ttl = 10s}};
