@@ -34,8 +34,8 @@ namespace distlock {
 /// theirs; for a redlock, to the same masters: `watchdog<quorum<hiredis_connection>>`. Callbacks run on its thread
 /// and delay the renewals behind them, so keep them short. All signals are blocked there, so raise() has no effect.
 ///
-/// The connection has to reconnect by itself, which a hiredis_ref does not. Over one without `send` (connection.hpp), each renewal takes a round trip
-/// of its own, and all of them have to fit into a third of the ttl.
+/// The connection has to reconnect by itself, which a hiredis_ref does not. Over one without `send` (connection.hpp), or a quorum of your own class,
+/// each renewal takes a round trip of its own, and all of them have to fit into a third of the ttl.
 ///
 /// In a forked child the first lock starts a new thread, which connects anew, if the transport has
 /// `another()` (connection.hpp). Otherwise locking fails with errc::invalid_argument.

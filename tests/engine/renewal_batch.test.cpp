@@ -240,6 +240,21 @@ TEST_F(RenewalBatchInTurn, without_memory_no_master_has_moved_and_no_release_is_
 
 // ---- over a quorum
 
+struct quorum_that_cannot_overlap : scripted_connection {
+    reply ask(protocol::command& command, time_point deadline, std::error_code& ec) {
+        return execute(command.argv(), deadline, ec);
+    }
+    static bool left_parts() { return false; }
+};
+using RenewalBatchInTurnOverQuorum = batch_test<quorum_that_cannot_overlap>;
+
+TEST_F(RenewalBatchInTurnOverQuorum, sets_a_lease_aside_that_lacks_votes_even_if_that_takes_no_time) {
+    expect_renewal("a").fails(errc::unknown_outcome);
+    EXPECT_EQ(send(), confirmed_and_missed(0, 3));
+    EXPECT_TRUE(a.renewal.held_others_up);
+    EXPECT_FALSE(b.renewal.held_others_up || c.renewal.held_others_up);
+}
+
 /// A quorum that decides on each token after its delay.
 struct slow_quorum : scripted_connection {
     struct decision {

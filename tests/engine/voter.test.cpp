@@ -82,6 +82,13 @@ TEST_F(Voter, does_not_take_the_end_of_an_earlier_command_for_its_vote) {
     EXPECT_EQ(vote.is, state::no);
 }
 
+TEST_F(Voter, does_not_take_a_master_for_late_that_owes_another_lock_a_reply) {
+    manual_clock::advance(1s);
+    std::error_code ec;
+    master.send(acquire.argv(), {}, ec);
+    EXPECT_EQ(ask(acquire), state::asked);
+}
+
 TEST_F(Voter, says_why_a_reply_is_lost) {
     EXPECT_EQ(ask(acquire, std::nullopt), state::no_answer);
     EXPECT_EQ(vote.why, "broken");

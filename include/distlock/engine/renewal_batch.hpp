@@ -248,7 +248,9 @@ private:
         const auto now = Clock::now();
         // If all leases have the same servers, none is more to blame than any other.
         constexpr bool are_alike = exchange<Conn>::has_one_server || exchange<Conn>::can_overlap;
-        each.of->held_others_up = !are_alike && now - asked_at_ >= worth_noticing;
+        // A lease that lacks votes fails at once, but ask_in_turn() skips those behind it.
+        const bool may_lack_votes = exchange<Conn>::asks_several && why != errc::unreachable;
+        each.of->held_others_up = !are_alike && (may_lack_votes || now - asked_at_ >= worth_noticing);
         each.of->lease.failed(why, now, stream_);
         ++result_.missed;
         result_.is_answer_missing = result_.is_answer_missing || why != errc::unreachable;

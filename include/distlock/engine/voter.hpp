@@ -62,15 +62,6 @@ public:
         }
     }
 
-    /// True if the last attempt to connect to it has failed.
-    bool stays_away() {
-        if constexpr (requires { conn_.has_failed(); }) {
-            return conn_.has_failed();
-        } else {
-            return false;
-        }
-    }
-
     /// A round begins. With `may_rest`, we do not connect to it if it wants_rest(). Until `sure_by`, the command waits for the sentinels of a
     /// master that may have been replaced.
     void begin(const protocol::command& command, bool may_rest = false, time_point sure_by = {}) {
@@ -126,7 +117,7 @@ public:
     time_point answers_by() const noexcept { return asked_at_ + patience_; }
     /// When it will have owed us its next reply for `patience`. That may be the reply to an earlier round.
     time_point late_at() const noexcept { return owes_since_ + patience_; }
-    bool is_late() const noexcept { return conn_.received() < conn_.sent() && Clock::now() >= late_at(); }
+    bool is_late() const noexcept { return owes_a_reply() && Clock::now() >= late_at(); }
 
     /// Whether it may hold our lock.
     bool may_hold() const noexcept { return vote_.may_hold; }
@@ -162,6 +153,18 @@ public:
     }
 
 private:
+    /// A user's transport counts the commands of other locks too, whose age we do not know.
+    bool owes_a_reply() const noexcept { return conn_.received() < ticket_; }
+
+    /// True if the last attempt to connect to it has failed.
+    bool stays_away() {
+        if constexpr (requires { conn_.has_failed(); }) {
+            return conn_.has_failed();
+        } else {
+            return false;
+        }
+    }
+
     time_point heard_at() {
         if constexpr (requires { conn_.heard_at(); }) {
             return conn_.heard_at();
@@ -203,7 +206,7 @@ private:
         const auto now = Clock::now();
         const bool gives_back = protocol::redlock::gives_back(command);
         const bool grants = protocol::redlock::grants(command);
-        if (conn_.received() >= conn_.sent()) {
+        if (!owes_a_reply()) {
             owes_since_ = now;
         }
         std::error_code ec;
@@ -212,6 +215,7 @@ private:
             // commands.
             command.send_whole_text();
             entrust(command, now, ec);
+            ticket_ = conn_.sent();
             was_told_ = entrusts || ec != errc::unreachable;
         } else if (!was_told_) {
             read_late_replies();
@@ -370,12 +374,12 @@ private:
     duration patience_;
     readiness readiness_ = readiness::now; // what the connection said last
     duration waited_for_{0};
-    time_point given_up_at_{}; // when a round last ended without a connection
-    time_point begun_{};       // this round
-    time_point sure_by_{};     // see begin()
-    time_point asked_at_{};    // its patience counts from here
-    time_point owes_since_{};  // since when it owes us the next reply
-    std::uint64_t ticket_ = 0;
+    time_point given_up_at_{};                      // when a round last ended without a connection
+    time_point begun_{};                            // this round
+    time_point sure_by_{};                          // see begin()
+    time_point asked_at_{};                         // its patience counts from here
+    time_point owes_since_{};                       // since when it owes us the next reply
+    std::uint64_t ticket_ = 0;                      // of our last command
     bool was_told_ = false;                         // this round's release was sent to it
     bool may_rest_ = false;                         // in this round
     bool is_forbidden_ = false;                     // its latest reply says that it will not take this key from us
