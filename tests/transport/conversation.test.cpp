@@ -723,6 +723,46 @@ TEST_F(Conversation, goes_by_a_recent_login_that_forbids_scripts_if_the_caller_h
     EXPECT_EQ(there.streams, 2);
 }
 
+TEST_F(Conversation, finds_that_scripts_are_allowed_now_although_it_is_never_idle) {
+    there.rights = "-NOPERM no scripts\r\n";
+    open();
+    there.rights = ":1\r\n";
+    waiting_clock::time += 1s;
+    open();
+    const auto other = ask({"GET", "a"});
+    const auto asked = ask({"SET", "a", "1"});
+    ASSERT_TRUE(wait(asked));
+    EXPECT_EQ(asked->answer, reply::status("OK"));
+    EXPECT_FALSE(other->ec);
+}
+
+TEST_F(Conversation, is_not_ready_before_it_has_asked_again_for_forbidden_scripts) {
+    for (const bool is_busy : {false, true}) {
+        start_over();
+        there.rights = "-NOPERM no scripts\r\n";
+        open();
+        ask({"SET", "a", "1"}, false, 5ms);
+        waiting_clock::time += 1s;
+        if (is_busy) {
+            open();
+            ask({"GET", "a"});
+        }
+        while (with->ready({}) == readiness::later) {
+            waiting_clock::time += 1ms;
+        }
+        EXPECT_EQ(there.streams, 2);
+        EXPECT_EQ(ask({"SET", "a", "1"}, false, 5ms)->answer, reply::error("NOPERM no scripts"));
+    }
+}
+
+TEST_F(Conversation, stays_ready_without_scripts_if_nobody_asks_for_a_lock) {
+    there.rights = "-NOPERM no scripts\r\n";
+    open();
+    waiting_clock::time += 1s;
+    EXPECT_EQ(with->ready({}), readiness::now);
+    EXPECT_EQ(there.streams, 1);
+}
+
 TEST_F(Conversation, does_not_abandon_connecting_because_scripts_were_forbidden) {
     there.rights = "-NOPERM no scripts\r\n";
     open();
@@ -1450,6 +1490,20 @@ protected:
     std::function<void()> while_searching;
     int searches = 0;
 };
+
+TEST_F(ConversationWithSentinels, a_quorum_gives_far_sentinels_the_whole_connect_timeout) {
+    session to{{}, {}, std::make_shared<fake_source>(there)};
+    to.find_by(
+        [answer_at = in(600ms)](bool, auto, std::string&, bool&) {
+            return waiting_clock::now() < answer_at ? search_result::pending() : search_result{endpoint{}};
+        },
+        "mymaster");
+    with = std::make_unique<talk>(std::move(to));
+    while (with->ready(waiting_clock::now()) == readiness::later) {
+        waiting_clock::time += 10ms;
+    }
+    EXPECT_TRUE(with->is_open());
+}
 
 TEST_F(ConversationWithSentinels, its_destructor_brings_all_old_releases_to_a_far_master) {
     const std::string key(1000, 'k');
