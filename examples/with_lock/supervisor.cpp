@@ -66,13 +66,18 @@ supervisor::supervisor(const options& chosen, const release_function& release) {
 
 supervisor::~supervisor() {
     close(socket_);
-    if (process_ > 0) {
+    if (!has_ended_) {
         reap(process_);
     }
 }
 
 void supervisor::tell(const message& news) const {
-    send(socket_, &news, sizeof news, MSG_NOSIGNAL); // if the supervisor is gone, wait() says why
+    // If the supervisor is gone, wait() says why. If its socket is full, somebody may have suspended it.
+    while (send(socket_, &news, sizeof news, MSG_NOSIGNAL | MSG_DONTWAIT) < 0 && errno == EAGAIN) {
+        kill(process_, SIGCONT);
+        pollfd room{socket_, POLLOUT, 0};
+        poll(&room, 1, 100);
+    }
 }
 
 bool supervisor::ends_within(std::chrono::milliseconds time) const {
@@ -92,7 +97,7 @@ last_word supervisor::read_last_word() const {
 
 int supervisor::wait() {
     const int status = reap(process_);
-    process_ = -1;
+    has_ended_ = true;
     if (WIFEXITED(status)) {
         return WEXITSTATUS(status);
     }

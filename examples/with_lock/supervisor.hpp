@@ -37,6 +37,7 @@ public:
 private:
     int socket_ = -1;
     pid_t process_ = -1;
+    bool has_ended_ = false;
     bool was_killed_ = false;
 };
 

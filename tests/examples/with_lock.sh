@@ -402,6 +402,19 @@ nested)
     kill -TERM "$pid"
     ends 'a waiter whose supervisor is suspended' 143
 
+    # It is also woken if signals for the command have filled its socket.
+    cli del job >"$folder/del"
+    start job -- sh -c 'trap "" USR1; touch "$0"; while [ -e "$0" ]; do sleep 0.05; done' "$folder/deaf"
+    eventually test -e "$folder/deaf"
+    find_second
+    for _ in {1..2000}; do
+        kill -STOP "$second"
+        kill -USR1 "$pid"
+        (:) # gives up the processor, or the signals would merge
+    done
+    rm "$folder/deaf"
+    ends 'an owner whose suspended supervisor gets many signals' 0
+
     # If the second process is killed during the wait, nothing runs, so --min-hold does not count.
     cli set job "somebody's" px 60000 >"$folder/set"
     start --ttl 1h --min-hold 1h job -- true
