@@ -46,8 +46,10 @@ endif()
 if(distlock_mutex_type STREQUAL SHARED) # a shared library records its own dependencies
     string(REPLACE : .private: requires "${requires}")
 endif()
-configure_file(cmake/distlock-mutex.pc.in distlock-mutex.pc @ONLY)
-install(FILES ${PROJECT_BINARY_DIR}/distlock-mutex.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig ${when_asked})
+configure_file(cmake/distlock-mutex.pc.in distlock-mutex.pc.in @ONLY)
+set(pc_file ${PROJECT_BINARY_DIR}/pkgconfig/$<CONFIG>/distlock-mutex.pc) # CMAKE_DEBUG_POSTFIX changes the library's name
+file(GENERATE OUTPUT ${pc_file} INPUT ${PROJECT_BINARY_DIR}/distlock-mutex.pc.in)
+install(FILES ${pc_file} DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig ${when_asked})
 
 # `cpack -G DEB` in the build folder makes a package for Debian.
 if(PROJECT_IS_TOP_LEVEL)
