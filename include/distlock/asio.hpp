@@ -160,8 +160,8 @@ public:
 
     // ---- the lease
 
-    /// Makes the lease last for `ttl` from now. The result is false if the lease was lost or the lock was not held.
-    /// Handler: `void(error_code, bool)`.
+    /// Makes the lease last for `ttl` from now. The result is false if the lease was lost or the lock was not held. If `ttl` is below 0.1 s and
+    /// the server hangs, async_lost() may take those 0.1 s all the same. Handler: `void(error_code, bool)`.
     template <class Token = default_token>
     auto async_extend(milliseconds ttl, Token&& then = {}) {
         return initiate<bool>(std::forward<Token>(then), [ttl] { return work::extending(ttl); });
@@ -190,7 +190,7 @@ public:
 
     /// The key on the server.
     std::string_view key() const noexcept { return its_->lock.key(); }
-    /// Returns the text for the last operation's error_code: key, server and reason. Empty if there was no error.
+    /// Returns the text for the last operation's error_code: key, server and reason. Empty if there was no error. async_lost() leaves it as it is.
     const std::string& last_error() const noexcept { return its_->seen->why; }
     /// Returns the pool's executor.
     executor_type get_executor() const noexcept { return its_->server->on->executor(); }
