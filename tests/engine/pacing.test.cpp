@@ -290,6 +290,17 @@ TEST_F(Pacing, there_is_only_one_attempt_at_the_time_of_the_last) {
     EXPECT_EQ(it.end_of_pause(t0 + 900ms, 20ms), t0 + 920ms) << "if it fails at once, a pause follows";
 }
 
+TEST_F(Pacing, after_a_grant_that_does_not_count_it_repeats_only_one_attempt_without_a_pause) {
+    auto it = made(for_ever);
+    for (const bool repeats : {true, false}) {
+        it.granted_in_vain(t0);
+        it.attempt(t0);
+        it.busy(t0);
+        EXPECT_FALSE(it.grants_in_vain());
+        EXPECT_EQ(it.may_repeat(t0), repeats);
+    }
+}
+
 TEST_F(Pacing, gives_up_after_grants_that_do_not_count_but_not_because_of_one_long_gap) {
     for (const auto& [gap, last] : {std::pair{1s, 11}, {4s, 4}, {5s, 3}, {3600s, 3}}) {
         auto it = made(for_ever);

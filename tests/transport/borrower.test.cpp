@@ -80,6 +80,13 @@ TEST_F(Borrower, a_wait_fails_if_it_has_not_shared_its_stream_with_the_unread_wr
     lock.send(count_replicas, in(5s), ec);
     lock.receive(in(5s), ec);
     EXPECT_FALSE(ec) << "it follows no write that we know of";
+
+    lock.send(take, in(5s), ec);
+    lock.drop();
+    lock.send(ping, in(5s), ec);
+    lock.receive(in(5s), ec);
+    lock.receive(in(5s), ec);
+    EXPECT_FALSE(ec) << "other commands do not depend on their stream";
 }
 
 // There may be no time for another connection, or the server may hang during a TLS handshake.

@@ -750,8 +750,9 @@ TEST_F(Conversation, is_not_ready_before_it_has_asked_again_for_forbidden_script
         while (with->ready({}) == readiness::later) {
             waiting_clock::time += 1ms;
         }
-        EXPECT_EQ(there.streams, 2);
         EXPECT_EQ(ask({"SET", "a", "1"}, false, 5ms)->answer, reply::error("NOPERM no scripts"));
+        EXPECT_EQ(with->ready({}), readiness::now) << "a recent login counts";
+        EXPECT_EQ(there.streams, 2);
     }
 }
 
