@@ -588,6 +588,31 @@ TEST_F(Ballot, on_a_release_takes_300_ms_despite_a_stop_if_no_round_was_answered
     EXPECT_EQ(time_for(release), 300ms);
 }
 
+TEST_F(Ballot, on_a_renewal_waits_for_the_usual_answer_despite_a_stop) {
+    request_stop();
+    two_answer(done, 80ms);
+    time_for(extension);
+    EXPECT_EQ(answer, done);
+}
+
+TEST_F(Ballot, an_extension_is_outstanding_unless_each_error_says_that_nothing_has_changed) {
+    for (const std::string error :
+         {"upstream failure", "ERR upstream of an unknown proxy", "OOM", "ERR ACL failure in script"}) {
+        a.answers(reply::error("MISCONF"));
+        b.answers(reply::error(error));
+        c.answers(reply::error(error));
+        time_for(extension);
+        EXPECT_EQ(ballot->is_outstanding(), error.find("upstream") != error.npos) << error;
+    }
+}
+
+TEST_F(Ballot, an_attempt_has_to_be_undone_if_a_proxy_has_lost_its_reply) {
+    two_answer(busy, 1ms);
+    c.answers(reply::error("upstream failure"));
+    time_for(acquire);
+    EXPECT_TRUE(ballot->left_parts());
+}
+
 TEST_F(Ballot, hands_over_a_release_without_waiting) {
     ballot->hand_over(release);
     EXPECT_EQ(manual_clock::elapsed(), 0ms);

@@ -70,6 +70,17 @@ TEST_F(Votes, that_are_split_between_contenders_are_a_busy_lock) {
     EXPECT_FALSE(ec);
 }
 
+TEST_F(Votes, refuse_a_grant_if_most_masters_refuse_its_second_round) {
+    protocol::command confirm;
+    protocol::redlock{}.confirm(confirm, "k", "token", 10s, 7);
+    EXPECT_TRUE(merged(confirm, of({yes(), refused(), refused()})).is_error());
+    EXPECT_FALSE(merged(confirm, of({yes(), no(), refused()})).is_error()) << "the next attempt may win";
+
+    protocol::command adopt;
+    protocol::redlock{}.confirm_adopted(adopt, "k", "token", 10s, 7);
+    EXPECT_FALSE(merged(adopt, of({yes(), refused(), refused()})).is_error()) << "it is not undone";
+}
+
 TEST_F(Votes, of_only_half_of_the_masters_are_an_outage_but_enough_to_lose_a_lease) {
     const auto lost = no(reply::integer(-1));
     EXPECT_EQ(merged(release, of({lost, lost, silent(), silent()})), reply::integer(-1));

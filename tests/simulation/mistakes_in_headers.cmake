@@ -118,8 +118,8 @@ mistake(released_to_nobody fair_lock protocol/queued.hpp "} else if (!has_line()
 # A quorum.
 mistake(half_is_enough redlock engine/votes.hpp "all.size() / 2 + 1; }"
         "all.size() / 2 + (PLANTED(half_is_enough) ? 0 : 1); }")
-mistake(rolled_back_only_where_granted redlock engine/ballot.hpp "(yes > 0 || is_outstanding())"
-        "(yes > 0 || (!PLANTED(rolled_back_only_where_granted) && is_outstanding()))")
+mistake(rolled_back_only_where_granted redlock engine/ballot.hpp "(yes > 0 || votes_.lack_an_answer())"
+        "(yes > 0 || (!PLANTED(rolled_back_only_where_granted) && votes_.lack_an_answer()))")
 mistake(not_rolled_back redlock engine/acquirer.hpp "if (server_.left_parts() ||"
         "if ((!PLANTED(not_rolled_back) && server_.left_parts()) ||")
 mistake(numbers_not_written_back redlock engine/election.hpp "if (!this->protocol_.fenced() && !has_rivals()) {"

@@ -151,10 +151,8 @@ public:
 
     /// True if the last command tried to acquire the lock and failed, but some master may hold it for us.
     bool left_parts() const noexcept { return left_parts_; }
-    /// True if some master has not answered the last command, and may still carry it out.
-    bool is_outstanding() const noexcept {
-        return votes_.count(vote::state::asked) + votes_.count(vote::state::no_answer) > 0;
-    }
+    /// True if some master may have carried out the last command without saying so, or may still do it.
+    bool is_outstanding() const noexcept { return votes_.lack_an_answer() || votes_.have_an_unclear_error(); }
     /// True if some master does hold it for us, and as far as we know no other owner has a quorum.
     bool is_split() const noexcept { return is_split_; }
     /// If we cannot win because some masters do not answer, and another one has had the same key for twice the patience, returns the hash of that
@@ -235,11 +233,12 @@ private:
     }
 
     bool is_stopped() const noexcept { return stop_ != nullptr && stop_->stop_requested(); }
-    /// Returns when a requested stop ends the round. That is at once, but a release gets the time that the masters usually need, so that we know that
-    /// nothing is left there.
+    /// Returns when a requested stop ends the round. That is at once, but a release or a renewal gets the time that the masters usually need: we
+    /// want to know that nothing is left there, or still on its way.
     time_point stops_at() const {
         const auto usual = std::max<lease_clock::duration>(2 * latest_round_, shortest_exchange);
-        return !is_stopped() ? time_point::max() : protocol::redlock::gives_back(*command_) ? begun_ + usual : begun_;
+        const bool needs_answer = protocol::redlock::gives_back(*command_) || protocol::redlock::extends(*command_);
+        return !is_stopped() ? time_point::max() : needs_answer ? begun_ + usual : begun_;
     }
 
     /// A waiter with an obstacle hears out a round that it has lost: only then does it know whether the obstacle still keeps it from a quorum.
@@ -327,7 +326,7 @@ private:
             }
         }
         const bool fails_to_take_it = yes < votes_.needed() && protocol::redlock::grants(*command_);
-        left_parts_ = fails_to_take_it && (yes > 0 || is_outstanding());
+        left_parts_ = fails_to_take_it && (yes > 0 || votes_.lack_an_answer());
         is_split_ = fails_to_take_it && yes > 0 && !votes_.is_held();
         if (protocol::redlock::grants(*command_)) {
             note_obstacle();

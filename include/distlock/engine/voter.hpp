@@ -345,7 +345,9 @@ private:
         if (gives_back && answer->is_error() && protocol::has_code(answer->text(), "WRONGTYPE")) {
             answer = reply::integer(-1); // the key belongs to another program and holds no token of ours
         }
-        if (answer->is_error()) {
+        if (protocol::is_from_a_proxy(*answer)) {
+            vote_.become(vote::state::no_answer, answer->text());
+        } else if (answer->is_error()) {
             const auto remedy = protocol::remedy_for(answer->text());
             if (remedy == protocol::remedy::whole_text && code_ != nullptr) {
                 send(command);
@@ -367,7 +369,7 @@ private:
         return true;
     }
 
-    std::string_view trouble() const { return last_error_of(conn_, "no connection"); }
+    auto trouble() const { return last_error_of(conn_, "no connection"); }
 
     channel_type conn_;
     vote& vote_;

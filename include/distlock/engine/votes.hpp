@@ -55,6 +55,15 @@ public:
         return static_cast<std::size_t>(std::ranges::count(all, what, &vote::is));
     }
 
+    bool lack_an_answer() const noexcept { return count(vote::state::asked) + count(vote::state::no_answer) > 0; }
+    /// True if an error reply does not show that an extension has left the lease as it was. (Its script changes the lease in the last step.)
+    bool have_an_unclear_error() const noexcept {
+        return std::ranges::any_of(all, [](const vote& each) {
+            return each.is == vote::state::refused && !protocol::has_changed_nothing(each.answer.text()) &&
+                   !protocol::forbids_a_step(each.answer.text());
+        });
+    }
+
     /// True if there is no need to wait for more answers: a majority agrees, or no majority is possible any more and most masters have
     /// answered. `open` is how many masters may still answer; if none may, this is always true.
     bool is_decided(const protocol::command& asked, std::size_t open) const noexcept {
@@ -105,8 +114,9 @@ public:
         if (grants ? yes + no >= needed() : size() - no < needed()) {
             return negative_answer();
         }
-        // A master that finds the lock busy may grant it later.
-        if (size() - (grants ? 0 : no) - refused < needed() && (grants || yes == 0 || names_holder(asked))) {
+        // A master that finds the lock busy may grant it later. And a grant is undone anyway, whichever masters have agreed to it.
+        const bool acquires = grants || protocol::redlock::confirms_grant(asked);
+        if (size() - (acquires ? 0 : no) - refused < needed() && (acquires || yes == 0 || names_holder(asked))) {
             return reply::error(deciding_refusal().answer.text() + " (" + table + ')');
         }
         // A release is done once most masters have answered, whatever they answered. Masters that cannot hold the lock need not answer.
@@ -114,8 +124,7 @@ public:
         if (protocol::redlock::gives_back(asked) && is_known) {
             return yes > 0 ? reply::integer(1) : negative_answer();
         }
-        const auto asked_in_vain = count(vote::state::asked) + count(vote::state::no_answer);
-        ec = yes + no + refused + asked_in_vain == 0 ? errc::unreachable : errc::unknown_outcome;
+        ec = yes + no + refused == 0 && !lack_an_answer() ? errc::unreachable : errc::unknown_outcome;
         return {};
     }
 

@@ -217,6 +217,11 @@ return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), ARGV
         return asked.is(acquire_in_turn_script) || (!words.empty() && words.front() == "SET");
     }
 
+    /// Whether the command is the second round of a grant.
+    static bool confirms_grant(const command& asked) noexcept {
+        return asked.is(confirm_script) && asked.argv().back() != "adopted";
+    }
+
     /// Whether the command releases the lock. A master that has answered it does not hold the lock for us any more.
     static bool gives_back(const command& asked) noexcept {
         return asked.is(release_script) || asked.is(keep_script) || asked.is(give_back_script);
