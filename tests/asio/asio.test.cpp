@@ -761,7 +761,7 @@ TEST_F(asio_test, RunsWorkWhileItHoldsTheLock) {
     expect_no_keys();
 }
 
-TEST_F(asio_test, WorkThatEndsLateLeavesTheNextLeaseAlone) {
+TEST_F(asio_test, RefusesFurtherWorkUntilTheFirstHasEnded) {
     run([&]() -> task {
         asio_lock lock{redis, "k"};
         bool may_end = false;
@@ -770,45 +770,26 @@ TEST_F(asio_test, WorkThatEndsLateLeavesTheNextLeaseAlone) {
             co_await asio::this_coro::reset_cancellation_state(asio::disable_cancellation{});
             co_await until([&] { return may_end; });
         };
-        const auto start = [&]() -> task {
-            may_end = has_ended = false;
-            asio::co_spawn(io, while_held(lock, slow_work()),
-                           [&](const std::exception_ptr& /*error*/, bool /*held*/) { has_ended = true; });
-            co_await until([&] { return lock.owns_lock(); });
-            co_await lock.async_extend(1min); // by now the lease is being watched
-        };
-        const auto outlast_it = [&]() -> task {
-            may_end = true;
-            co_await until([&] { return has_ended; });
-            EXPECT_TRUE(co_await lock.async_extend(1min));
-        };
-        co_await start();
-        lock.unlock();
-        co_await while_held(lock, outlast_it());
-
-        co_await start();
+        asio::co_spawn(io, while_held(lock, slow_work()),
+                       [&](const std::exception_ptr& /*error*/, bool /*held*/) { has_ended = true; });
+        co_await until([&] { return lock.owns_lock(); });
         co_await lock.async_extend(300ms);
         co_await lock.async_lost();
-        co_await while_held(lock, outlast_it());
-
-        co_await start();
-        co_await lock.async_release();
-        asio_lock rival{redis, "k"};
-        co_await rival.async_lock();
-        const auto give_way = [&]() -> task {
-            may_end = true;
-            co_await until([&] { return has_ended; });
-            rival.unlock();
-        };
-        asio::co_spawn(io, give_way(), [](const std::exception_ptr& /*error*/) {});
-        EXPECT_TRUE(co_await while_held(lock, pause(1ms))) << "nor does it end the wait for one";
+        try {
+            co_await while_held(lock, pause(1ms));
+            ADD_FAILURE() << "two leaders were at work";
+        } catch (const std::exception& error) {
+            EXPECT_NE(std::string{error.what()}.find("still using this lock object"), std::string::npos);
+        }
+        may_end = true;
+        co_await until([&] { return has_ended; });
 
         const auto lock_again = [&]() -> task {
             lock.unlock();
             co_await lock.async_lock();
         };
         co_await while_held(lock, lock_again());
-        EXPECT_FALSE(lock.owns_lock()) << "but what the work itself has acquired is released";
+        EXPECT_FALSE(lock.owns_lock()) << "what the work itself has acquired is released";
     });
     expect_no_keys();
 }

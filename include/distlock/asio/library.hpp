@@ -20,6 +20,7 @@
 namespace distlock::detail {
 namespace net = boost::asio;
 using net_error = boost::system::error_code;
+using net_exception = boost::system::system_error;
 } // namespace distlock::detail
 #else
 #include <asio.hpp>
@@ -28,6 +29,7 @@ using net_error = boost::system::error_code;
 namespace distlock::detail {
 namespace net = ::asio;
 using net_error = std::error_code;
+using net_exception = std::system_error;
 } // namespace distlock::detail
 #endif
 

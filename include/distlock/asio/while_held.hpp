@@ -6,6 +6,7 @@
 #if defined(ASIO_HAS_CO_AWAIT) || defined(BOOST_ASIO_HAS_CO_AWAIT)
 
 #include "distlock/detail/fork.hpp"
+#include "distlock/detail/message.hpp"
 #include "distlock/outcome.hpp"
 
 #ifdef DISTLOCK_BOOST_ASIO
@@ -14,8 +15,9 @@
 #include <asio/experimental/parallel_group.hpp>
 #endif
 
-#include <cstdint>
 #include <exception>
+#include <memory>
+#include <system_error>
 #include <utility>
 
 namespace distlock {
@@ -38,33 +40,23 @@ struct when_done_or_lost {
     process_mark process{};
 };
 
-/// The time for which one while_held() has the lock. The next one may begin while the cancelled work is still ending, and must not lose its lease
-/// then. (A user's class that only forwards to a lock does not show us its state.)
+/// Marks a lock object as used by one while_held(). Two at once could not tell their leases apart, and would release each other's.
 class asio_term {
 public:
     template <class AsioLock>
-    explicit asio_term([[maybe_unused]] AsioLock& lock) noexcept {
+    explicit asio_term([[maybe_unused]] AsioLock& lock) {
         if constexpr (requires { lock.its_->seen; }) {
-            attempt_ = lock.its_->seen->term = lock.its_->seen->known;
-        }
-    }
-
-    template <class AsioLock>
-    void end(AsioLock& lock) const {
-        if constexpr (requires { lock.its_->seen; }) {
-            const auto& seen = *lock.its_->seen;
-            if (seen.known == seen.term && seen.term != attempt_) {
-                return;
+            if (!lock.its_->seen->term.expired()) {
+                throw net_exception{std::make_error_code(std::errc::resource_deadlock_would_occur),
+                                    "while_held " + in_quotes(lock.key()) +
+                                        ": another call is still using this lock object: wait for its end"};
             }
-            if (!lock.owns_lock()) {
-                return AsioLock::work::release_if_lost(lock.its_);
-            }
+            lock.its_->seen->term = alive_;
         }
-        lock.unlock();
     }
 
 private:
-    std::uint64_t attempt_ = 0;
+    std::shared_ptr<void> alive_ = std::make_shared<bool>(); // the lock may be destroyed first, with the io_context
 };
 
 } // namespace detail
@@ -75,8 +67,9 @@ private:
 ///
 /// Returns true when `work` is done. If the lease is lost, cancels `work`, waits for its end and returns false; lock.lost() says why. The same
 /// happens in a forked child. Give the lock a watchdog, which renews the lease. Throws what async_lock() throws, and what `work` throws unless the
-/// lease is lost. The lock has to live until this ends. It then releases whatever lease the lock has, except that of a later while_held(). So while
-/// `work` is still ending, lock again only in that way.
+/// lease is lost. The lock has to live until this ends. It then releases whatever lease the lock has, so only `work` may lock it again meanwhile.
+/// A second while_held() on the same object throws std::errc::resource_deadlock_would_occur, even while the first one's work is ending after a loss.
+/// (That cannot be checked if you pass a class of your own that forwards to a lock.)
 ///
 /// If several threads run the io_context, call this on a strand: Asio cannot cancel work that is running in another thread.
 /// The lease is no longer watched after the caller was cancelled, even if `work` ignores that, or after `work` has released the lock.
@@ -85,10 +78,10 @@ template <class AsioLock>
     requires requires(AsioLock& lock) { lock.async_lost(detail::net::use_awaitable); }
 detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<void> work) {
     namespace net = detail::net;
-    co_await lock.async_lock(net::use_awaitable);
     const detail::asio_term term{lock};
+    co_await lock.async_lock(net::use_awaitable);
     if (!lock.owns_lock()) { // our executor was busy for too long
-        term.end(lock);
+        lock.unlock();
         co_return false;
     }
     const auto here = co_await net::this_coro::executor;
@@ -109,7 +102,7 @@ detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<v
         error = std::current_exception();
     }
     // Not in a destructor: if the io_context is destroyed before this has ended, the lock no longer exists.
-    term.end(lock);
+    lock.unlock();
     if (error && !is_lost) {
         std::rethrow_exception(error);
     }

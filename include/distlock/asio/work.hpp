@@ -31,8 +31,8 @@ namespace distlock::detail {
 
 /// What the program knows of its lock. It changes only in the program's own calls and handlers, which may outlive the lock's context.
 struct asio_view {
-    std::uint64_t known = 0; // the attempt whose lease the program has heard of, and has not released
-    std::uint64_t term = 0;  // the attempt with which while_held() has last got the lock
+    std::uint64_t known = 0;    // the attempt whose lease the program has heard of, and has not released
+    std::weak_ptr<void> term{}; // alive while a while_held() uses the lock
     std::string why{};
     std::atomic<std::uint64_t> unlocks{0}; // how often the program has begun to release it
     process_mark process{};
@@ -226,18 +226,6 @@ struct asio_work {
                 release(*its, known);
             });
         } catch (...) { // out of memory: the key stays until its ttl ends
-        }
-    }
-    /// The same for a lost lease, whose key may live on. Leaves a later lease alone, and an operation that waits for one.
-    static void release_if_lost(const handle& its) noexcept {
-        try {
-            its->server->on->start([its] {
-                const std::lock_guard turn{its->turn};
-                if (!its->lock.owns_lock()) {
-                    its->lock.unlock();
-                }
-            });
-        } catch (...) { // as above
         }
     }
 
