@@ -32,7 +32,7 @@ namespace distlock {
 ///
 /// Optional members:
 /// - `std::string_view address() const`: where the server is, for error messages.
-/// - `std::string_view last_error() const`: the reason for the last `ec`, for error messages. No secrets.
+/// - `std::string_view last_error() const`: the reason for the last `ec`, for error messages. No secrets. Both may also return a std::string.
 /// - `void drop()`: closes the stream; the next command reconnects. Without this member, locks stay with a server that has become a replica.
 /// - `reply await(argv, deadline, ec)`: as `execute`, for a command that blocks at the server, but without a shorter time-out of
 ///   your own. Without this member a waiting lock has to ask again whenever `execute` gives up, and from then on asks more often.
@@ -41,6 +41,7 @@ namespace distlock {
 /// - `void entrust(argv, deadline, ec)`: as `send` below, for the release of a lock, which may be carried out late and more than
 ///   once. The connection makes sure that the server gets the command, with the next command at the latest, even if `ec` says that
 ///   it could not be sent now. Without this member a release is lost if it is refused or the stream breaks, and the lock is not used again.
+///   It is only used if the transport has `send` and `receive` too.
 /// - `duration spare_time() const`: for a transport that cannot reconnect, so that a time-out breaks it for good. A waiting lock allows `await`
 ///   to take this much longer than usual, and does not try again after an `ec`.
 /// - `const void* unshared() const`: identifies the stream, for example by `this`. Any thread may call it. A lock then refuses a watchdog that

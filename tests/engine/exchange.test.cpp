@@ -291,6 +291,29 @@ TEST_F(Exchange, without_counters_the_reply_to_another_locks_release_is_no_grant
     EXPECT_FALSE(a.try_lock());
 }
 
+TEST_F(Exchange, a_transport_may_return_its_texts_as_strings) {
+    struct wordy {
+        static reply execute(std::span<const std::string_view>, lease_clock::time_point, std::error_code& ec) {
+            ec = errc::unreachable;
+            return {};
+        }
+        static std::string address() { return "a server with a long name"; }
+        static std::string last_error() { return "a reason that is long too"; }
+    } conn;
+    plain_lock<wordy> lock{conn, "k"};
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_TRUE(lock.last_error().ends_with(" at a server with a long name: a reason that is long too"));
+}
+
+TEST_F(Exchange, does_not_use_entrust_without_send_and_receive) {
+    struct partial : silent {
+        static void entrust(std::span<const std::string_view>, lease_clock::time_point, std::error_code&) {
+            ADD_FAILURE();
+        }
+    } conn;
+    EXPECT_TRUE((plain_lock<partial>{conn, "k"}.try_lock()));
+}
+
 TEST_F(Exchange, replies_do_not_pile_up_in_a_wrapper_whose_execute_leaves_them) {
     struct wrapper : silent {
         void send(std::span<const std::string_view>, lease_clock::time_point, std::error_code&) { ++commands; }
@@ -326,6 +349,21 @@ TEST_F(Exchange, without_counters_the_reply_to_a_release_does_not_use_up_the_tim
     lock.unlock();
     EXPECT_TRUE(lock.try_lock_for(10ms, ec));
     EXPECT_EQ(far.calls().back().deadline - far.calls().back().at, 300ms);
+}
+
+TEST_F(Exchange, an_attempt_behind_a_release_gets_another_round_trip_for_an_unknown_script) {
+    scripted_pipeline far;
+    plain_lock<scripted_pipeline> lock{far, "k", {.ttl = 10s, .fenced = true}};
+    far.expect_any("EVALSHA").answers(reply::integer(7)).after(150ms);
+    far.expect_any("EVAL").answers(yes());
+    far.expect_any("EVALSHA").answers(reply::error("NOSCRIPT no such script")).after(160ms);
+    far.expect_any("EVAL").answers(reply::integer(8));
+    far.expect_any("EVAL").answers(yes());
+    lock.lock();
+    lock.unlock();
+    const auto begun = manual_clock::now();
+    EXPECT_TRUE(lock.try_lock_for(10ms, ec));
+    EXPECT_EQ(far.calls().back().deadline - begun, 450ms);
 }
 
 TEST_F(Exchange, without_counters_a_destructor_keeps_some_time_to_repeat_a_release_that_got_no_reply) {

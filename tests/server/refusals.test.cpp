@@ -461,6 +461,19 @@ TEST_F(Refusals, PasswordMissingOrWrong) {
     EXPECT_TRUE(works.try_lock());
 }
 
+TEST_F(Refusals, PasswordChangedAfterAnUnlock) {
+    redis_server guarded{{.args = {"--requirepass", "s3cret"}}};
+    hiredis_connection conn{guarded.url_unix(), {.password = "s3cret"}};
+    lock_type lock{conn, "k", {.give_up_after = soon}};
+    ASSERT_TRUE(lock.try_lock());
+    lock.unlock();
+    std::error_code ec;
+    conn.execute(std::vector<std::string_view>{"CONFIG", "SET", "requirepass", "new"}, lease_clock::now() + 10s, ec);
+    ASSERT_FALSE(ec);
+    conn.drop();
+    expect_refused(lock, "WRONGPASS");
+}
+
 TEST_F(Refusals, KeyThatIsNoLock) {
     for (const auto& make : {std::vector<std::string>{"RPUSH", "k", "x"},
                              {"HSET", "k", "f", "v"},

@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 
+#include <algorithm>
 #include <chrono>
 
 namespace distlock::detail {
@@ -14,5 +15,10 @@ inline constexpr lease_clock::duration longest_farewell = std::chrono::milliseco
 /// How much later than requested a server may end a blocking command: an idle server checks its time-outs ten times a
 /// second.
 inline constexpr lease_clock::duration late_time_out = std::chrono::milliseconds{250};
+
+/// Returns `deadline + extra`, or the end of the clock if that is earlier.
+constexpr lease_clock::time_point postponed(lease_clock::time_point deadline, lease_clock::duration extra) noexcept {
+    return std::min(deadline, lease_clock::time_point::max() - extra) + extra;
+}
 
 } // namespace distlock::detail
