@@ -410,6 +410,16 @@ TEST_F(Election, gives_up_if_its_ttl_is_always_too_short_even_if_the_lock_is_bus
     EXPECT_EQ(ec, errc::lease_too_short);
 }
 
+TEST_F(Election, a_second_release_does_not_report_a_loss_if_the_connections_have_repeated_the_first) {
+    for (const auto& first : {round{.error = errc::unreachable}, round{reply::error("NOREPLICAS")}}) {
+        masters.plan = {numbered, round{reply::integer(1)}, first, round{reply::integer(0)}};
+        fenced.lock();
+        fenced.release(ec);
+        EXPECT_TRUE(ec);
+        EXPECT_EQ(fenced.release(ec), release_outcome::released);
+    }
+}
+
 TEST_F(Election, says_that_the_lease_is_too_short_if_it_ends_before_the_confirmation) {
     masters.plan = {numbered, round{.error = errc::unknown_outcome}.after(1min)};
     EXPECT_FALSE(fenced.try_lock_for(10ms, ec));
