@@ -216,6 +216,13 @@ TEST(Renewal, comes_as_often_as_an_unanswered_short_extension_asks_for) {
     EXPECT_EQ(one.it.due(), requested + 2s + 1s);
 }
 
+TEST(Renewal, goes_on_until_max_hold_after_an_unanswered_short_extension) {
+    lease one{{.ttl = 30s, .max_hold = 31s}};
+    one.held.extension_unknown(requested + 1s, 3s);
+    EXPECT_EQ(one.send_and_answer(requested + 2s, yes()), result::renewed);
+    EXPECT_EQ(one.it.due(), requested + 3s);
+}
+
 TEST(Renewal, that_was_not_sent_leaves_nothing_pending) {
     lease one;
     one.send_in_vain(requested + 10s, errc::unreachable);

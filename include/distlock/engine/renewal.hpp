@@ -164,8 +164,7 @@ public:
                 return result::missed;
             }
             hold_.extend(sent_, ttl_, stream);
-            next_ = ends_ - (sent_ + ttl_) < milliseconds{1} ? time_point::max() // max_hold allows no further renewal
-                                                             : due_after_renewal();
+            next_ = due_after_renewal();
             renewed_ = true;
             is_hurried_ = false;
             warned_ = false;
@@ -201,10 +200,14 @@ public:
     }
 
 private:
-    /// A third of the ttl after the last one was sent, and later by as much as that one was longer than the ttl.
+    /// A third of the ttl after the last one was sent, and later by as much as that one was longer than the ttl. Never, if it has reached max_hold.
     time_point due_after_renewal() const noexcept {
+        const auto counts_for = std::min(ttl_, hold_.longest_promise());
+        if (ends_ - (sent_ + counts_for) < milliseconds{1}) {
+            return time_point::max();
+        }
         const auto usual = std::min(options_.ttl, hold_.longest_promise());
-        const auto surplus = std::min(ttl_, hold_.longest_promise()) - usual;
+        const auto surplus = counts_for - usual;
         return sent_ + std::max(surplus, milliseconds::zero()) + lease_clock::duration{usual} / 3;
     }
 
