@@ -214,6 +214,18 @@ TEST_F(RenewalBatchInTurn, sends_nothing_more_after_a_failure) {
     EXPECT_FALSE(c.renewal.held_others_up);
 }
 
+TEST_F(RenewalBatchInTurn, leaves_a_renewal_that_would_probably_time_out_to_the_next_batch) {
+    expect_renewal("a").after(300ms);
+    expect_renewal("b").after(300ms);
+    EXPECT_EQ(send(), confirmed_and_missed(2, 0));
+    EXPECT_LE(c.renewal.lease.due(), begun);
+}
+
+TEST_F(RenewalBatchInTurn, begins_no_further_renewal_when_it_is_hurried) {
+    expect_renewal("a").after(1ms).meanwhile([this] { hurry.request_stop(); });
+    EXPECT_EQ(send(), confirmed_and_missed(1, 0));
+}
+
 struct connection_that_breaks_for_good : scripted_connection {
     static lease_clock::duration spare_time() { return 1s; }
 };
@@ -248,11 +260,17 @@ struct quorum_that_cannot_overlap : scripted_connection {
 };
 using RenewalBatchInTurnOverQuorum = batch_test<quorum_that_cannot_overlap>;
 
-TEST_F(RenewalBatchInTurnOverQuorum, sets_a_lease_aside_that_lacks_votes_even_if_that_takes_no_time) {
+TEST_F(RenewalBatchInTurnOverQuorum, goes_on_after_a_lease_that_lacks_votes_but_not_without_any_master) {
     expect_renewal("a").fails(errc::unknown_outcome);
+    expect_renewal("b").fails(errc::unreachable);
     EXPECT_EQ(send(), confirmed_and_missed(0, 3));
-    EXPECT_TRUE(a.renewal.held_others_up);
-    EXPECT_FALSE(b.renewal.held_others_up || c.renewal.held_others_up);
+    EXPECT_EQ(redis.calls().size(), 2U);
+}
+
+TEST_F(RenewalBatchInTurnOverQuorum, waits_only_once_for_a_master_that_hangs) {
+    expect_renewal("a").after(50ms).fails(errc::unknown_outcome);
+    EXPECT_EQ(send(), confirmed_and_missed(0, 3));
+    EXPECT_EQ(redis.calls().size(), 1U);
 }
 
 /// A quorum that decides on each token after its delay.

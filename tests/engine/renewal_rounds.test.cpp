@@ -238,6 +238,38 @@ TEST_F(RenewalRounds, end_a_long_wait_for_a_new_lease_that_is_due_much_earlier) 
     EXPECT_EQ(std::ranges::count(server.renewals, "b at 15500"), 1);
 }
 
+TEST_F(RenewalRounds, a_stream_of_short_leases_does_not_end_every_renewal_of_a_long_one) {
+    server.delays["a"] = 70ms;
+    add("a", {.observe = &owner});
+    for (auto time = 10'010ms; time < 12s; time += 20ms) {
+        run_until(time);
+        remove(add("b", {.ttl = 800ms}));
+    }
+    EXPECT_EQ(owner.notes.size(), 1U);
+}
+
+TEST_F(RenewalRounds, a_lease_that_comes_overdue_but_has_time_does_not_end_the_renewals_of_others) {
+    server.delays["a"] = 70ms;
+    add("a", {.observe = &owner});
+    run_until(10'010ms);
+    rounds.add(leases.emplace_back("b", lockstep_clock::now() - 20s, lock_options{}).renewal);
+    run_until(12s);
+    EXPECT_EQ(owner.notes, strings{"renewed at 10070"});
+}
+
+TEST_F(RenewalRounds, a_lease_that_has_delayed_others_gets_its_turn_even_if_they_are_always_due) {
+    server.delays = {{"a", hangs}, {"b", 100ms}};
+    add("a", {.observe = &owner});
+    for (auto time = 1500ms; time < 7s; time += 90ms) {
+        run_until(time);
+        add("b");
+    }
+    run_until(11'100ms);
+    server.delays["a"] = 0ms;
+    run_until(15'500ms);
+    EXPECT_EQ(owner.notes.size(), 1U);
+}
+
 TEST_F(RenewalRounds, tell_on_time_of_the_loss_of_a_short_lease_that_begins_during_a_wait) {
     server.delays = {{"a", hangs}, {"b", hangs}};
     add("a");

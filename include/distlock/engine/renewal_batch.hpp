@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
+#include "distlock/detail/exchange_time.hpp"
 #include "distlock/engine/exchange.hpp"
 #include "distlock/engine/renewal.hpp"
 #include "distlock/engine/scheduled_renewal.hpp"
@@ -177,20 +178,29 @@ private:
         std::error_code ec;
         lease_clock::duration took{0}; // the last renewal
         for (auto& each : all) {
+            // A renewal that is cut off costs a connection, and keeps detach() from working. The rest stay due, and come first in the next batch.
+            const bool lacks_time = took > took.zero() && unless_hurried(deadline_) - Clock::now() < 2 * took;
+            if (lacks_time && !ec && server_.reconnects()) {
+                return;
+            }
             protocol::command command;
             if (!each.of->lease.write(command, Clock::now())) {
                 continue;
             }
             each.is_asked = true;
             asked_at_ = Clock::now();
-            if (!server_.reconnects() && deadline_ - asked_at_ < 2 * took) { // a time-out would break it for good
+            if (!server_.reconnects() &&
+                unless_hurried(deadline_) - asked_at_ < 2 * took) { // a time-out would break it for good
                 ec = errc::unreachable;
             }
             const auto answer = ec ? reply{} : server_.call(command, unless_hurried(deadline_), ec);
             took = Clock::now() - asked_at_;
             if (ec) {
                 no_answer(each, ec);
-                ec = errc::unreachable; // do not try to connect again in this round
+                // Do not try to connect, or wait, again in this round. But if a quorum fails at once, only this lease may lack votes.
+                const bool goes_on =
+                    exchange<Conn>::asks_several && ec != errc::unreachable && took < shortest_exchange / 2;
+                ec = goes_on ? std::error_code{} : errc::unreachable;
             } else {
                 answered(each, answer, server_);
             }
@@ -248,9 +258,7 @@ private:
         const auto now = Clock::now();
         // If all leases have the same servers, none is more to blame than any other.
         constexpr bool are_alike = exchange<Conn>::has_one_server || exchange<Conn>::can_overlap;
-        // A lease that lacks votes fails at once, but ask_in_turn() skips those behind it.
-        const bool may_lack_votes = exchange<Conn>::asks_several && why != errc::unreachable;
-        each.of->held_others_up = !are_alike && (may_lack_votes || now - asked_at_ >= worth_noticing);
+        each.of->held_others_up = !are_alike && now - asked_at_ >= worth_noticing;
         each.of->lease.failed(why, now, stream_);
         ++result_.missed;
         result_.is_answer_missing = result_.is_answer_missing || why != errc::unreachable;
