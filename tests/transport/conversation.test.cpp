@@ -1492,7 +1492,8 @@ protected:
     int searches = 0;
 };
 
-TEST_F(ConversationWithSentinels, a_quorum_gives_far_sentinels_the_whole_connect_timeout) {
+TEST_F(ConversationWithSentinels, a_quorum_gives_far_sentinels_and_masters_the_whole_connect_timeout) {
+    there.delay = 600ms;
     session to{{}, {}, std::make_shared<fake_source>(there)};
     to.find_by(
         [answer_at = in(600ms)](bool, auto, std::string&, bool&) {
@@ -1556,10 +1557,10 @@ TEST_F(ConversationWithSentinels, a_login_that_is_finished_after_a_pause_is_not_
 }
 
 // A caller that can be stopped waits in short steps, so it always seems to have little time.
-TEST_F(ConversationWithSentinels, each_attempt_to_connect_gets_more_time_than_the_last) {
+TEST_F(ConversationWithSentinels, each_attempt_to_connect_gets_the_whole_connect_timeout) {
     with->drop(talk::any_stream);
     there.connecting = stream::progress::pending;
-    for (const auto expected : {250ms, 500ms, 1000ms, 1000ms}) {
+    for (const auto expected : {1s, 1s}) {
         EXPECT_EQ(time_taken_by([&] {
                       while (with->ready(in(50ms)) == readiness::later) {
                       }

@@ -431,7 +431,7 @@ TEST_P(DistantSentinels, a_watchdog_brings_a_refused_release_to_the_next_master)
     std::error_code ec;
     lock.entrust(std::array<std::string_view, 1>{"RELEASE"}, waiting_clock::now() + 1s, ec);
     name(new_master, sentinels);
-    for (int look = 0; look < 4; ++look) {
+    for (int look = 0; look < 5; ++look) { // it asks the other sentinels, and has to connect to them first
         waiting_clock::time += 500ms;
         lock.settle_releases(waiting_clock::now() + 250ms);
     }

@@ -130,9 +130,19 @@ TEST_F(Session, ends_its_last_connection_if_that_was_left_behind) {
 }
 
 TEST_F(Session, allows_more_time_for_tls_after_a_handshake_that_was_too_slow) {
-    const session to{{}, {.tls = std::make_shared<test::fake_source>(there)}, nullptr};
-    EXPECT_EQ(to.patience(1h, 1s, true), 2s);
-    EXPECT_EQ(to.patience(1h, 1s, false), 1s);
+    session to{{}, {.tls = std::make_shared<test::fake_source>(there)}, nullptr};
+    EXPECT_EQ(to.patience(1s), 2s);
+    EXPECT_EQ(to.patience(), 1s);
+    to.find_by([](bool, auto, std::string&, bool&) { return search_result{}; }, "mymaster");
+    EXPECT_EQ(to.patience(1s), 1s) << "but sentinels replace a master that hangs";
+}
+
+TEST_F(Session, with_sentinels_works_up_to_a_long_connect_timeout) {
+    session to{{}, {.connect_timeout = 8s}, nullptr};
+    to.find_by([](bool, auto, std::string&, bool&) { return search_result{}; }, "mymaster");
+    EXPECT_EQ(to.patience(), 2s);
+    EXPECT_EQ(to.patience(2s), 4s);
+    EXPECT_EQ(to.patience(8s), 8s);
 }
 
 TEST_F(Session, ends_an_old_connection_even_if_the_next_one_breaks_during_its_login) {
@@ -326,13 +336,6 @@ protected:
     bool they_refuse = false;
     std::vector<bool> was_wrong; // for each search
 };
-
-TEST_F(SessionWithSentinels, keeps_half_of_the_time_for_the_next_address) {
-    EXPECT_EQ(to.patience(1h), 1s);
-    EXPECT_EQ(to.patience(800ms), 400ms);
-    EXPECT_EQ(to.patience(0s), 250ms);
-    EXPECT_EQ(session({}, {}, nullptr).patience(800ms), 1s) << "a single server has no next address";
-}
 
 TEST_F(SessionWithSentinels, searches_once_for_each_attempt_and_says_if_the_last_one_failed) {
     for (const auto step : {stream::progress::failed, stream::progress::connected}) {
