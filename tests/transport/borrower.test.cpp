@@ -4,6 +4,8 @@
 #include "support/in_a_fork.hpp"
 #include "transport/fake_server.hpp"
 
+#include <distlock/protocol/queued.hpp>
+
 #include <gtest/gtest.h>
 
 #include <array>
@@ -389,6 +391,15 @@ TEST_F(Borrower, a_release_is_made_up_for_once_the_server_is_back) {
     there.is_down = false;
     EXPECT_EQ(lock.execute(ping, in(1s), ec), reply::status("OK"));
     EXPECT_TRUE(there.has_heard({"DEL", "k"}));
+}
+
+TEST_F(Borrower, a_waiter_in_line_does_not_wait_for_a_connection_over_a_wrapper_either) {
+    there.connecting = stream::progress::pending;
+    protocol::command command;
+    std::string room;
+    protocol::queued{"k", {}}.wait(command, 0, "token", 1s, room);
+    EXPECT_EQ(time_taken_by([&] { lock.block(command.argv(), in(1s), {}, ec); }), 20ms);
+    EXPECT_FALSE(ec);
 }
 
 TEST_F(Borrower, a_release_is_sent_at_once_and_has_a_reply) {

@@ -27,4 +27,9 @@ inline bool takes_a_lock(std::span<const std::string_view> argv) noexcept {
            runs(redlock::acquire_in_turn_script);
 }
 
+/// True if a waiter in the line waits for its call with this command: see queued::wait().
+inline bool waits_for_a_call(std::span<const std::string_view> argv) noexcept {
+    return argv.size() == 3 && argv[0] == "BLPOP" && argv[1].find(":distlock.") != std::string_view::npos;
+}
+
 } // namespace distlock::protocol

@@ -76,6 +76,9 @@ public:
     /// The same, but waits for a connection until the deadline.
     reply block(std::span<const std::string_view> argv, time_point deadline, const std::stop_token& stop,
                 std::error_code& ec) {
+        if (protocol::waits_for_a_call(argv)) { // of a lock over a user's wrapper
+            return await(argv, deadline, stop, ec);
+        }
         // A lost release goes with the next command. This one uses another connection, so it spares the shared one a little of its time.
         if (const auto now = Clock::now(); deadline > now && !stop.stop_requested() && common().has_unsent()) {
             common().finish(now + std::min<lease_clock::duration>((deadline - now) / 10, longest_farewell / 2));
