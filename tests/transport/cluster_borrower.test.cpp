@@ -85,6 +85,41 @@ TEST_F(ClusterBorrower, a_stop_ends_the_search_for_the_slot_map) {
     lock.obey(nullptr);
 }
 
+TEST_F(ClusterBorrower, a_command_for_a_healthy_master_keeps_most_of_its_time_while_another_node_fails) {
+    const auto nodes = std::make_shared<transport::nodes>([this] { return make_nodes(); });
+    transport mine{nodes};
+    mine.execute(del, no_deadline, ec);
+    for (auto& each : servers) {
+        each.delay = 150ms;
+    }
+    servers[0].delay = {};
+    auto& known = nodes->get();
+    const auto time_after_failure_of = [&](std::uint16_t port) {
+        known.suspect(known.at({"n", port}));
+        return test::time_taken_by([&] { mine.execute(del, test::waiting_clock::now() + 80ms, ec); });
+    };
+    EXPECT_EQ(time_after_failure_of(5), 20ms);
+    EXPECT_FALSE(ec);
+    EXPECT_GT(time_after_failure_of(0), 20ms);
+}
+
+TEST_F(ClusterBorrower, a_slot_counts_as_failed_if_the_node_that_imports_it_has_failed) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv&) { return "-ASK " + std::to_string(slot_of("k")) + " n:1\r\n"; };
+    for (const bool has_failed : {false, true}) {
+        servers[1].is_closing = servers[1].is_down = has_failed;
+        test::waiting_clock::time += 1s;
+        lock.send(del, no_deadline, ec);
+        lock.receive(no_deadline, ec);
+        EXPECT_EQ(lock.has_failed_at("k"), has_failed);
+        EXPECT_FALSE(lock.has_failed_at("other"));
+    }
+    servers[0].answer = servers[2].answer;
+    lock.send(del, no_deadline, ec);
+    lock.receive(no_deadline, ec);
+    EXPECT_FALSE(lock.has_failed_at("k")) << "its keys are still at the old master, or there again";
+}
+
 TEST_F(ClusterBorrower, during_a_search_for_the_slot_map_only_those_wait_whose_master_has_failed) {
     const auto nodes = make_nodes();
     std::string why;

@@ -89,7 +89,7 @@ public:
                 note(to, ec); // the slot may have a new master
                 return;
             }
-            posted_.push_back(asked ? question{{argv.begin(), argv.end()}, to, std::move(asked), follows}
+            posted_.push_back(asked ? question{{argv.begin(), argv.end()}, to, std::move(asked), follows, *slot}
                                     : question{.answer = refusal_});
         }
         ++sent_;
@@ -138,6 +138,9 @@ public:
         if (!ec && first.to != nullptr && redirection(answer, *first.to)) {
             answer = endless_redirections();
         }
+        if (move_ && !ec && first.to == move_->from && first.slot == move_->slot) {
+            move_.reset(); // not all keys have moved, or the move was undone
+        }
         note(first.to, ec);
         posted_.pop_front();
         return answer;
@@ -155,7 +158,11 @@ public:
 
     /// See exchange.
     bool has_failed_at(std::string_view key) {
-        const auto* const master = here().last_master_of(slot_of(key));
+        const auto slot = slot_of(key);
+        const auto* const master = here().last_master_of(slot);
+        if (move_ && move_->slot == slot && move_->from == master && at(*move_->to).is_unresponsive()) {
+            return true;
+        }
         return master == nullptr ? here().has_map() : at(*master).is_unresponsive();
     }
 
@@ -191,8 +198,15 @@ private:
         const node* to = nullptr;
         typename server::handle asked{};
         bool follows = false; // needs the same connection as the command before it
+        std::uint16_t slot = 0;
         std::optional<reply> answer{};
         std::error_code ec{};
+    };
+
+    struct slot_move {
+        std::uint16_t slot;
+        const node* from;
+        const node* to;
     };
 
     // Each redirection means that the cluster has changed. More than this in a row mean that its nodes disagree.
@@ -233,7 +247,9 @@ private:
             if (Clock::now() >= deadline || obeyed().stop_requested()) {
                 return false;
             }
-            here().suspect();
+            if (master != nullptr) {
+                here().suspect(*master);
+            }
             const auto until = std::min(deadline, Clock::now() + look);
             if (here().master_of(last_slot_, until, obeyed(), reason_, refusal_) != master) {
                 return false;
@@ -251,6 +267,7 @@ private:
             servers_.clear(); // they belong to the parent
             posted_.clear();
             last_ = nullptr;
+            move_.reset();
         }
         return found;
     }
@@ -309,6 +326,7 @@ private:
         const auto& to = here().at(said.to);
         auto& next = at(to);
         const auto& first = posted_.front();
+        move_ = {said.slot, first.to, &to};
         const auto goes_there_too = [&](const question& other) {
             const auto named =
                 other.asked && other.asked->is_settled() ? redirection(other.asked->answer, *other.to) : std::nullopt;
@@ -341,7 +359,7 @@ private:
         }
         here().see_to_releases();
         const auto begun = Clock::now();
-        const auto* to = here().master_of(*slot, deadline, stop, reason_, refusal_);
+        const auto* to = here().master_of(*slot, here().end_of_search(*slot, deadline), stop, reason_, refusal_);
         for (int i = 0; to != nullptr && i < most_redirections; ++i) {
             here().see_to_releases(); // again: they may have a new master now
             // If we have to connect first, use only half of the time: the node may be gone, and the next one needs the rest.
@@ -387,6 +405,7 @@ private:
     std::uint64_t sent_ = 0;
     std::uint16_t last_slot_ = 0;
     const node* last_ = nullptr;
+    std::optional<slot_move> move_; // the last one that a posted command has followed
     const std::stop_token* stop_ = nullptr;
     std::string address_ = "the cluster";
     std::string reason_;

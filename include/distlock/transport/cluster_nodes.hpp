@@ -95,13 +95,13 @@ public:
         for (const auto& [address, each] : all_) {
             each.to->here().common.drop(conversation<Clock>::any_stream);
         }
-        is_stale_ = true;
+        is_stale_ = doubts_all_ = true;
     }
 
     /// Called when the slot map may be wrong: master_of() then asks for a new one.
     void suspect() {
         const std::lock_guard guard{monitor_};
-        is_stale_ = true;
+        is_stale_ = doubts_all_ = true;
     }
     /// The same because a node has failed. All others are asked for the map before it.
     void suspect(const node& which) {
@@ -113,6 +113,18 @@ public:
 
     /// After this time master_of() gives up, if it has an old map to go by. The next call goes on where it has stopped.
     lease_clock::duration longest_search() const noexcept { return longest_search_; }
+
+    /// Returns until when a command that has until `deadline` may search for the slot map. If only other nodes have failed, it does not need the
+    /// map itself, and keeps most of its time.
+    time_point end_of_search(std::uint16_t slot, time_point deadline) {
+        const std::lock_guard guard{monitor_};
+        const auto* const master = masters_[slot];
+        if (!is_stale_ || doubts_all_ || master == nullptr || searches_ < cleared_by_[master]) {
+            return deadline;
+        }
+        const auto now = Clock::now();
+        return now + (std::max(deadline, now) - now) / 4;
+    }
 
     bool has_map() {
         const std::lock_guard guard{monitor_};
@@ -336,6 +348,7 @@ private:
         departed_ = std::ssize(departed);
         masters_ = std::move(masters);
         learned_at_ = Clock::now();
+        doubts_all_ = false;
         for (const auto* const each : departed) {
             ask_last(*each); // they may outnumber the others, and their addresses may be silent
             // No command would close its connections. Those in use stay: it may be getting a slot again (ASK).
@@ -355,6 +368,7 @@ private:
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     time_point learned_at_{};
     bool is_stale_ = true;
+    bool doubts_all_ = false; // not only the slots of nodes that have failed
     // A node that has failed is in doubt until so many searches have ended.
     std::map<const node*, std::uint64_t> cleared_by_;
     bool is_searching_ = false;
