@@ -14,15 +14,16 @@
 
 #include <algorithm>
 #include <cctype>
+#include <charconv>
 #include <chrono>
 #include <cstdint>
-#include <cstdlib>
 #include <exception>
 #include <filesystem>
 #include <fstream>
 #include <iostream>
 #include <stdexcept>
 #include <string>
+#include <string_view>
 #include <utility>
 
 namespace {
@@ -87,18 +88,19 @@ asio::awaitable<void> listen(distlock::asio_pool& redis, std::uint16_t port) {
 } // namespace
 
 int main(int argc, char** argv) try {
-    if (argc != 3) {
-        std::cerr << "usage: asio_server PORT REDIS_URL\n";
+    const std::string_view given = argc == 3 ? argv[1] : "";
+    std::uint16_t port = 0;
+    if (*std::from_chars(given.data(), given.data() + given.size(), port).ptr != '\0' || port == 0) {
+        std::cerr << "usage: asio_server PORT REDIS_URL, with a port from 1 to 65535\n";
         return 2;
     }
     asio::io_context io{1};
     distlock::asio_pool redis{io, argv[2]};
     asio::signal_set end{io, SIGINT, SIGTERM};
     end.async_wait([&io](std::error_code, int) { io.stop(); });
-    asio::co_spawn(io, listen(redis, static_cast<std::uint16_t>(std::atoi(argv[1]))),
-                   [](const std::exception_ptr& why) {
-                       std::rethrow_exception(why); // the port is taken
-                   });
+    asio::co_spawn(io, listen(redis, port), [](const std::exception_ptr& why) {
+        std::rethrow_exception(why); // the port is taken
+    });
     io.run();
 } catch (const std::exception& trouble) {
     std::cerr << trouble.what() << '\n';

@@ -13,6 +13,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <charconv>
 #include <chrono>
 #include <csignal>
 #include <cstdint>
@@ -135,7 +136,12 @@ const char* yes_or_no(bool answer) { return answer ? "yes" : "no"; }
 
 int main(int argc, char** argv) try {
     std::signal(SIGPIPE, SIG_IGN); // hiredis causes it when the server has closed the connection
-    const int port = argc > 1 ? std::stoi(argv[1]) : 6379;
+    const std::string_view given = argc > 1 ? argv[1] : "6379";
+    std::uint16_t port = 0;
+    if (*std::from_chars(given.data(), given.data() + given.size(), port).ptr != '\0' || port == 0) {
+        std::cerr << "usage: own_transport [PORT], with a port from 1 to 65535\n";
+        return 2;
+    }
     own_transport mine{port};
     own_transport yours{port};
     distlock::redis_lock my_lock{mine, "orders:42"};

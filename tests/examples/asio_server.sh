@@ -9,6 +9,12 @@ get() { # get <port> <path>: the answer
 }
 answers() { [[ $(get "$1" / 2>/dev/null) == *404* ]]; }
 
+for wrong in '' x 0 "${port}x" $((port + 65536)); do
+    run timeout 20 "$1" "$wrong" "unix://$folder/socket"
+    expect "exit code with the port <$wrong>" "$code" 2
+    expect_part 'message' "$err" 'from 1 to 65535'
+done
+
 ports=()
 for offset in 1 2; do
     ports+=($((port + offset)))

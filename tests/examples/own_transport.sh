@@ -12,3 +12,9 @@ expect 'exit code' "$code" 0
 expect 'output' "$out$err" 'I have it. Do you get it? no
 I gave it back. Do you get it? yes'
 expect 'keys left behind' "$(cli dbsize)" 0
+
+for wrong in '' x "${port}x" $((port + 65536)); do
+    run "$1" "$wrong"
+    expect "exit code with the port <$wrong>" "$code" 2
+    expect_part 'message' "$err" 'from 1 to 65535'
+done
