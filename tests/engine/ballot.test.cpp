@@ -611,6 +611,14 @@ TEST_F(Ballot, an_attempt_has_to_be_undone_if_a_proxy_has_lost_its_reply) {
     c.answers(reply::error("upstream failure"));
     time_for(acquire);
     EXPECT_TRUE(ballot->left_parts());
+    EXPECT_TRUE(ballot->last_error().ends_with("upstream failure"));
+}
+
+TEST_F(Ballot, an_extension_that_all_have_confirmed_is_not_outstanding) {
+    two_answer(done);
+    c.answers(done);
+    time_for(extension);
+    EXPECT_FALSE(ballot->is_outstanding());
 }
 
 TEST_F(Ballot, hands_over_a_release_without_waiting) {

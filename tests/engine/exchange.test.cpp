@@ -366,6 +366,21 @@ TEST_F(Exchange, an_attempt_behind_a_release_gets_another_round_trip_for_an_unkn
     EXPECT_EQ(far.calls().back().deadline - begun, 450ms);
 }
 
+TEST_F(Exchange, an_attempt_behind_a_release_reports_a_refused_login_as_a_refusal) {
+    struct shut_out : scripted_pipeline {
+        static std::string_view last_error() { return "WRONGPASS invalid password"; }
+    } conn;
+    plain_lock<shut_out> lock{conn, "k", {.ttl = 10s}};
+    conn.expect(set(any()));
+    conn.expect_any("EVAL").answers(yes());
+    conn.expect(set(any())).fails(errc::unreachable);
+    conn.expect_any("EVAL").answers(yes());
+    lock.lock();
+    lock.unlock();
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::refused);
+}
+
 TEST_F(Exchange, without_counters_a_destructor_keeps_some_time_to_repeat_a_release_that_got_no_reply) {
     uncounted_pipeline dead;
     dead.expect(set(any()));

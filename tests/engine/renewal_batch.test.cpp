@@ -261,7 +261,7 @@ struct quorum_that_cannot_overlap : scripted_connection {
 using RenewalBatchInTurnOverQuorum = batch_test<quorum_that_cannot_overlap>;
 
 TEST_F(RenewalBatchInTurnOverQuorum, goes_on_after_a_lease_that_lacks_votes_but_not_without_any_master) {
-    expect_renewal("a").fails(errc::unknown_outcome);
+    expect_renewal("a").after(49ms).fails(errc::unknown_outcome);
     expect_renewal("b").fails(errc::unreachable);
     EXPECT_EQ(send(), confirmed_and_missed(0, 3));
     EXPECT_EQ(redis.calls().size(), 2U);

@@ -400,6 +400,11 @@ TEST_F(Borrower, a_waiter_in_line_does_not_wait_for_a_connection_over_a_wrapper_
     protocol::queued{"k", {}}.wait(command, 0, "token", 1s, room);
     EXPECT_EQ(time_taken_by([&] { lock.block(command.argv(), in(1s), {}, ec); }), 20ms);
     EXPECT_FALSE(ec);
+    using words = std::vector<std::string_view>;
+    for (const auto& of_the_user :
+         {words{"BRPOP", command.argv()[1], "1"}, words{"BLPOP", command.argv()[1], "k", "1"}}) {
+        EXPECT_EQ(time_taken_by([&] { lock.block(of_the_user, in(100ms), {}, ec); }), 100ms);
+    }
 }
 
 TEST_F(Borrower, a_release_is_sent_at_once_and_has_a_reply) {

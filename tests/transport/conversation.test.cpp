@@ -1569,6 +1569,30 @@ TEST_F(ConversationWithSentinels, each_attempt_to_connect_gets_the_whole_connect
     }
 }
 
+TEST_F(ConversationWithSentinels, a_long_connect_timeout_counts_from_the_search_and_grows_only_after_silence) {
+    session to{{}, {.connect_timeout = 4s}, std::make_shared<fake_source>(there)};
+    to.find_by(
+        [](bool, auto, std::string&, bool&) {
+            waiting_clock::time += 100ms;
+            return search_result{endpoint{}};
+        },
+        "mymaster");
+    with = std::make_unique<talk>(std::move(to));
+    const auto time_if = [&](stream::progress step) {
+        with->drop(talk::any_stream);
+        there.connecting = step;
+        return time_taken_by([&] {
+            while (with->ready(in(1h)) == readiness::later) {
+            }
+        });
+    };
+    for (const auto before : {stream::progress::failed, stream::progress::connected}) {
+        time_if(before);
+        EXPECT_EQ(time_if(stream::progress::pending), 1100ms);
+        EXPECT_EQ(time_if(stream::progress::pending), 2100ms);
+    }
+}
+
 TEST_F(ConversationWithSentinels, asks_for_the_master_twice_a_second) {
     for (int i = 0; i < 2; ++i) {
         EXPECT_FALSE(searches_after(499ms));
