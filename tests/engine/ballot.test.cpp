@@ -72,6 +72,25 @@ TEST_F(Ballot, lets_a_master_rest_that_has_refused_another_round_meanwhile) {
     EXPECT_EQ(c.commands.size(), 0U);
 }
 
+TEST_F(Ballot, reports_each_failover_once_when_the_next_master_is_connected) {
+    detail::exchange<ballot_type> way{*ballot};
+    EXPECT_FALSE(way.may_move());
+    b.has_sentinels = c.has_sentinels = true;
+    EXPECT_TRUE(way.may_move());
+    a.was_replaced = true;
+    EXPECT_FALSE(way.has_moved({})) << "only sentinels replace a master";
+
+    b.was_replaced = c.was_replaced = true;
+    EXPECT_TRUE(way.has_moved({}));
+    EXPECT_FALSE(way.has_moved({}));
+
+    c.connects_in(1s);
+    EXPECT_FALSE(way.has_moved({})) << "or all leases would be renewed twice a second while it is away";
+    manual_clock::advance(1s);
+    EXPECT_TRUE(way.has_moved({}));
+    EXPECT_FALSE(way.has_moved({}));
+}
+
 TEST_F(Ballot, asks_all_masters_and_ends_when_most_agree) {
     a.answers(ok, 10ms);
     b.answers(ok, 30ms);

@@ -38,6 +38,8 @@ public:
     void connects_in(duration time) { connected_at_ = manual_clock::now() + time; }
 
     bool rests() const { return is_resting; }
+    bool may_move() const noexcept { return has_sentinels; }
+    bool has_moved(time_point until) { return std::exchange(was_replaced, false) || ready(until) != readiness::now; }
     readiness ready(time_point /*until*/) const {
         return is_down ? readiness::no : manual_clock::now() < connected_at_ ? readiness::later : readiness::now;
     }
@@ -82,6 +84,8 @@ public:
 
     bool is_down = false;
     bool is_resting = false;
+    bool has_sentinels = false;
+    bool was_replaced = false;
     std::error_code send_error;
     std::string trouble = "broken";
 

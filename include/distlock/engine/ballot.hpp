@@ -204,6 +204,14 @@ public:
         of_quorum_->for_split_votes.was_in_vain(until);
     }
 
+    /// See exchange. True if it is for any master.
+    /// @{
+    bool may_move() const noexcept { return std::ranges::any_of(masters_, &voter<Conn, Clock>::may_move); }
+    bool has_moved(time_point until) {
+        return std::ranges::count_if(masters_, [until](auto& each) { return each.has_moved(until); }) > 0;
+    }
+    /// @}
+
     /// From now on a requested stop ends the wait for replies. `stop` must live until the next call; nullptr: no stop.
     void obey(const std::stop_token* stop) noexcept { stop_ = stop; }
 

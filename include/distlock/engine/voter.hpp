@@ -62,6 +62,17 @@ public:
         }
     }
 
+    /// Whether sentinels may replace it.
+    bool may_move() const noexcept { return detail::may_move(conn_); }
+    /// Asks the sentinels until `until`. Returns true, once, when we have a new connection, which may lead to another server. Not before: a quorum
+    /// goes on without a master that stays away.
+    bool has_moved([[maybe_unused]] time_point until) {
+        if constexpr (requires { conn_.has_moved(until); }) {
+            was_away_ = (may_move() && conn_.has_moved(until)) || was_away_;
+        }
+        return was_away_ && conn_.ready(Clock::now()) == readiness::now && std::exchange(was_away_, false);
+    }
+
     /// A round begins. With `may_rest`, we do not connect to it if it wants_rest(). Until `sure_by`, the command waits for the sentinels of a
     /// master that may have been replaced.
     void begin(const protocol::command& command, bool may_rest = false, time_point sure_by = {}) {
@@ -384,6 +395,7 @@ private:
     std::uint64_t ticket_ = 0;                      // of our last command
     bool was_told_ = false;                         // this round's release was sent to it
     bool may_rest_ = false;                         // in this round
+    bool was_away_ = false;                         // see has_moved()
     bool is_forbidden_ = false;                     // its latest reply says that it will not take this key from us
     int rejoins_ = 0;                               // how often it was asked to restore the key in this round
     const protocol::script* code_ = nullptr;        // the script that it is asked to run
