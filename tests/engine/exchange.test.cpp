@@ -404,6 +404,15 @@ TEST_F(Exchange, a_lock_learns_the_distance_over_any_transport_and_undoes_an_att
     EXPECT_EQ(far.calls().back().deadline, manual_clock::now() + 300ms);
 }
 
+TEST_F(Exchange, a_transport_may_use_the_name_waiting_for_something_else) {
+    struct counting : scripted_connection {
+        static int waiting() { return 7; }
+    } own;
+    detail::exchange<counting> over{own};
+    over.note_answer(5ms);
+    EXPECT_EQ(over.latest_answer(), 5ms);
+}
+
 TEST_F(Exchange, a_destructor_gives_its_release_a_second_if_the_transport_has_to_wait_for_the_reply) {
     scripted_connection plain;
     plain.expect(set(capture(token)));
