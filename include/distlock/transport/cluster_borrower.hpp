@@ -359,7 +359,7 @@ private:
         }
         here().see_to_releases();
         const auto begun = Clock::now();
-        const auto* to = here().master_of(*slot, here().end_of_search(*slot, deadline), stop, reason_, refusal_);
+        const auto* to = here().master_of(*slot, deadline, stop, reason_, refusal_, true);
         for (int i = 0; to != nullptr && i < most_redirections; ++i) {
             here().see_to_releases(); // again: they may have a new master now
             // If we have to connect first, use only half of the time: the node may be gone, and the next one needs the rest.

@@ -114,18 +114,6 @@ public:
     /// After this time master_of() gives up, if it has an old map to go by. The next call goes on where it has stopped.
     lease_clock::duration longest_search() const noexcept { return longest_search_; }
 
-    /// Returns until when a command that has until `deadline` may search for the slot map. If only other nodes have failed, it does not need the
-    /// map itself, and keeps most of its time.
-    time_point end_of_search(std::uint16_t slot, time_point deadline) {
-        const std::lock_guard guard{monitor_};
-        const auto* const master = masters_[slot];
-        if (!is_stale_ || doubts_all_ || master == nullptr || searches_ < cleared_by_[master]) {
-            return deadline;
-        }
-        const auto now = Clock::now();
-        return now + (std::max(deadline, now) - now) / 4;
-    }
-
     bool has_map() {
         const std::lock_guard guard{monitor_};
         return !ever_listed_.empty();
@@ -139,17 +127,20 @@ public:
     /// node serves the slot, and sets `why`. If a node refused to give the map for good, as for a wrong password, `refusal` is its reply.
     ///
     /// A map can take megabytes, so one thread searches for all. The others go by the old map. They wait for the search if that map names no master, or
-    /// one that has failed.
+    /// one that has failed. With `is_for_a_command`, a search that only other nodes have caused leaves the caller most of its time.
     const node* master_of(std::uint16_t slot, time_point deadline, const std::stop_token& stop, std::string& why,
-                          std::optional<reply>& refusal) {
+                          std::optional<reply>& refusal, bool is_for_a_command = false) {
         constexpr std::chrono::milliseconds moment{50}; // between looks at `stop`
         refusal.reset();
         std::unique_lock guard{monitor_};
         if (masters_[slot] != nullptr) {
-            if (is_searching_ ? searches_ >= cleared_by_[masters_[slot]] : !is_stale_) {
+            const auto is_trusted = [&] { return searches_ >= cleared_by_[masters_[slot]]; };
+            if (is_searching_ ? is_trusted() : !is_stale_) {
                 return masters_[slot];
             }
-            deadline = std::min(deadline, Clock::now() + longest_search_);
+            const auto now = Clock::now();
+            const int share = is_for_a_command && !doubts_all_ && is_trusted() ? 4 : 1;
+            deadline = now + std::min((std::max(deadline, now) - now) / share, longest_search_);
         }
         const auto searches = searches_;
         while (is_searching_ && searches_ == searches && Clock::now() < deadline && !stop.stop_requested()) {
