@@ -175,13 +175,9 @@ public:
         case protocol::verdict::taken:
             loss_ = loss_reason::taken;
             return result::missed;
-        case protocol::verdict::refused: {
-            // Half a renewal does no harm, because it only adds time.
-            const bool is_over =
-                protocol::has_changed_nothing(answer.text()) || protocol::forbids_a_step(answer.text());
-            failed(is_over ? errc::unreachable : errc::unknown_outcome, now);
+        case protocol::verdict::refused: // half a renewal does no harm, because it only adds time
+            failed(protocol::ends_an_extension(answer.text()) ? errc::unreachable : errc::unknown_outcome, now);
             return result::missed;
-        }
         default:
             hold_.extension_unknown(sent_, ttl_);
             try_again(now);

@@ -179,18 +179,17 @@ private:
         lease_clock::duration took{0}; // the last renewal
         for (auto& each : all) {
             // A renewal that is cut off costs a connection, and keeps detach() from working. The rest stay due, and come first in the next batch.
-            const bool lacks_time = took > took.zero() && unless_hurried(deadline_) - Clock::now() < 2 * took;
-            if (lacks_time && !ec && server_.reconnects()) {
+            asked_at_ = Clock::now();
+            const bool lacks_time = unless_hurried(deadline_) - asked_at_ < 2 * took;
+            if (lacks_time && took > took.zero() && !ec && server_.reconnects()) {
                 return;
             }
             protocol::command command;
-            if (!each.of->lease.write(command, Clock::now())) {
+            if (!each.of->lease.write(command, asked_at_)) {
                 continue;
             }
             each.is_asked = true;
-            asked_at_ = Clock::now();
-            if (!server_.reconnects() &&
-                unless_hurried(deadline_) - asked_at_ < 2 * took) { // a time-out would break it for good
+            if (!server_.reconnects() && lacks_time) { // a time-out would break it for good
                 ec = errc::unreachable;
             }
             const auto answer = ec ? reply{} : server_.call(command, unless_hurried(deadline_), ec);

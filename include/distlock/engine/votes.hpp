@@ -56,11 +56,10 @@ public:
     }
 
     bool lack_an_answer() const noexcept { return count(vote::state::asked) + count(vote::state::no_answer) > 0; }
-    /// True if an error reply does not show that an extension has left the lease as it was. (Its script changes the lease in the last step.)
+    /// True if an error reply does not show that an extension has left the lease as it was.
     bool have_an_unclear_error() const noexcept {
         return std::ranges::any_of(all, [](const vote& each) {
-            return each.is == vote::state::refused && !protocol::has_changed_nothing(each.answer.text()) &&
-                   !protocol::forbids_a_step(each.answer.text());
+            return each.is == vote::state::refused && !protocol::ends_an_extension(each.answer.text());
         });
     }
 
