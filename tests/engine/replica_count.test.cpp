@@ -100,6 +100,7 @@ struct waiting_aside : scripted_pipeline {
         answer = ec ? reply{} : execute(blocking, deadline, ec);
         return changed;
     }
+    static std::string_view last_error() { return {}; }
     void doubt_master() { ++doubts; }
 
     lease_clock::duration time_left{};
@@ -165,7 +166,7 @@ TEST_F(ReplicaCountAside, without_a_reply_is_tried_once_more_with_a_new_grant) {
     }
     EXPECT_FALSE(aside.try_lock(ec));
     EXPECT_EQ(ec, errc::not_replicated);
-    EXPECT_NE(aside.last_error().find("cannot ask for the replicas"), std::string::npos);
+    EXPECT_NE(aside.last_error().find("cannot ask for the replicas: no reply"), std::string::npos);
 }
 
 TEST_F(ReplicaCountAside, that_is_never_answered_ends_a_wait_even_if_the_lock_is_busy_in_between) {
