@@ -238,6 +238,12 @@ TEST_F(RenewalBatchOverFragileConnection, begins_no_renewal_that_would_probably_
     EXPECT_FALSE(c.held.extension_pending());
 }
 
+// Otherwise each unlock would use up one of the others' tries.
+TEST_F(RenewalBatchOverFragileConnection, leaves_the_rest_due_when_it_is_hurried) {
+    expect_renewal("a").after(1ms).meanwhile([this] { hurry.request_stop(); });
+    EXPECT_EQ(send(), confirmed_and_missed(1, 0));
+}
+
 TEST_F(RenewalBatchInTurn, without_memory_the_current_renewal_is_pending) {
     expect_renewal("a").meanwhile(run_out_of_memory);
     send();

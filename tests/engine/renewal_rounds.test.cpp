@@ -397,6 +397,15 @@ TEST(RenewalRoundsLimit, is_a_second_unless_a_lease_in_trouble_would_delay_a_hea
     }
 }
 
+TEST_F(RenewalRounds, a_lease_in_trouble_does_not_delay_the_notice_of_a_loss) {
+    server.delays["a"] = hangs;
+    add("a").held_others_up = true;
+    run_until(9100ms);
+    add("b", {.ttl = 1s, .max_hold = 1s, .observe = &owner});
+    run_until(11s);
+    EXPECT_EQ(owner.notes, (strings{"renewed at 9433", "lost at 10090"}));
+}
+
 // Far from the server it could never be renewed otherwise.
 TEST_F(RenewalRounds, give_a_lease_in_trouble_twice_the_time_of_a_usual_answer) {
     server.delays = {{"a", 300ms}, {"b", 300ms}};
@@ -443,6 +452,21 @@ TEST(RenewalRoundsRemoval, waits_for_a_renewal_for_50_ms_or_twice_as_long_as_the
         dog.remove(a);
         EXPECT_EQ(elapsed_ms(), 20'000 + each.waits.count());
     }
+}
+
+TEST_F(RenewalRounds, a_removal_does_not_wait_for_a_whole_batch_that_is_renewed_in_turn) {
+    server.hears_stops = false;
+    server.delays["a"] = 40ms;
+    auto& first = add("a");
+    for (int i = 0; i < 20; ++i) {
+        add("a");
+    }
+    run_until(20'010ms);
+    remove(first);
+    EXPECT_EQ(elapsed_ms(), 20'120);
+    run_until(25s);
+    EXPECT_EQ(rounds.counters().renewals, 2 * 21U);
+    EXPECT_EQ(rounds.counters().misses, 0U);
 }
 
 TEST_F(RenewalRounds, a_time_out_does_not_make_a_removal_more_patient) {

@@ -48,7 +48,8 @@ public:
     struct result {
         std::uint64_t confirmed = 0;
         std::uint64_t missed = 0;
-        bool is_answer_missing = false; ///< to a renewal that may have been sent
+        bool is_answer_missing = false;                      ///< to a renewal that may have been sent
+        std::optional<lease_clock::duration> longest_turn{}; ///< if each renewal had to wait for the one before it
     };
 
     explicit renewal_batch(Conn& conn) noexcept
@@ -181,7 +182,7 @@ private:
             // A renewal that is cut off costs a connection, and keeps detach() from working. The rest stay due, and come first in the next batch.
             asked_at_ = Clock::now();
             const bool lacks_time = unless_hurried(deadline_) - asked_at_ < 2 * took;
-            if (lacks_time && took > took.zero() && !ec && server_.reconnects()) {
+            if (lacks_time && took > took.zero() && !ec && (server_.reconnects() || hurry_.stop_requested())) {
                 return;
             }
             protocol::command command;
@@ -194,6 +195,7 @@ private:
             }
             const auto answer = ec ? reply{} : server_.call(command, unless_hurried(deadline_), ec);
             took = Clock::now() - asked_at_;
+            result_.longest_turn = std::max(took, result_.longest_turn.value_or(took));
             if (ec) {
                 no_answer(each, ec);
                 // Do not try to connect, or wait, again in this round. But if a quorum fails at once, only this lease may lack votes.
