@@ -120,6 +120,21 @@ TEST_F(ClusterBorrower, a_slot_counts_as_failed_if_the_node_that_imports_it_has_
     EXPECT_FALSE(lock.has_failed_at("k")) << "its keys are still at the old master, or there again";
 }
 
+TEST_F(ClusterBorrower, all_slots_count_as_failed_that_move_to_a_node_that_pauses_writes) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [map = servers[0].answer](const test::resp::argv& words) {
+        return words[0] == "DEL" ? "-ASK " + std::to_string(slot_of(words[1])) + " n:1\r\n" : map(words);
+    };
+    servers[1].answer = [](const test::resp::argv&) { return ""; };
+    for (const auto* const key : {"k", "other"}) {
+        lock.send(std::array<std::string_view, 2>{"DEL", key}, no_deadline, ec);
+        lock.receive(no_deadline, ec);
+        EXPECT_EQ(ec, errc::unknown_outcome);
+    }
+    EXPECT_TRUE(lock.has_failed_at("k"));
+    EXPECT_TRUE(lock.has_failed_at("other"));
+}
+
 TEST_F(ClusterBorrower, during_a_search_for_the_slot_map_only_those_wait_whose_master_has_failed) {
     const auto nodes = make_nodes();
     std::string why;

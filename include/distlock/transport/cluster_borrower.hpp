@@ -18,6 +18,7 @@
 #include <chrono>
 #include <cstdint>
 #include <deque>
+#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -138,8 +139,8 @@ public:
         if (!ec && first.to != nullptr && redirection(answer, *first.to)) {
             answer = endless_redirections();
         }
-        if (move_ && !ec && first.to == move_->from && first.slot == move_->slot) {
-            move_.reset(); // not all keys have moved, or the move was undone
+        if (!ec) {
+            moves_.erase({first.slot, first.to}); // if it was there, not all keys have moved, or the move was undone
         }
         note(first.to, ec);
         posted_.pop_front();
@@ -160,7 +161,8 @@ public:
     bool has_failed_at(std::string_view key) {
         const auto slot = slot_of(key);
         const auto* const master = here().last_master_of(slot);
-        if (move_ && move_->slot == slot && move_->from == master && at(*move_->to).is_unresponsive()) {
+        if (const auto move = moves_.find({slot, master});
+            move != moves_.end() && at(*move->second).is_unresponsive()) {
             return true;
         }
         return master == nullptr ? here().has_map() : at(*master).is_unresponsive();
@@ -201,12 +203,6 @@ private:
         std::uint16_t slot = 0;
         std::optional<reply> answer{};
         std::error_code ec{};
-    };
-
-    struct slot_move {
-        std::uint16_t slot;
-        const node* from;
-        const node* to;
     };
 
     // Each redirection means that the cluster has changed. More than this in a row mean that its nodes disagree.
@@ -267,7 +263,7 @@ private:
             servers_.clear(); // they belong to the parent
             posted_.clear();
             last_ = nullptr;
-            move_.reset();
+            moves_.clear();
         }
         return found;
     }
@@ -326,7 +322,6 @@ private:
         const auto& to = here().at(said.to);
         auto& next = at(to);
         const auto& first = posted_.front();
-        move_ = {said.slot, first.to, &to};
         const auto goes_there_too = [&](const question& other) {
             const auto named =
                 other.asked && other.asked->is_settled() ? redirection(other.asked->answer, *other.to) : std::nullopt;
@@ -341,6 +336,7 @@ private:
                 }
             }
             if (goes) {
+                moves_[{each.slot, each.to}] = &to;
                 each.to = &to;
                 const std::vector<std::string_view> argv{each.argv.begin(), each.argv.end()};
                 each.asked = next.start(argv, deadline, each.ec);
@@ -405,7 +401,8 @@ private:
     std::uint64_t sent_ = 0;
     std::uint16_t last_slot_ = 0;
     const node* last_ = nullptr;
-    std::optional<slot_move> move_; // the last one that a posted command has followed
+    // Where a node has last redirected a posted command for a slot.
+    std::map<std::pair<std::uint16_t, const node*>, const node*> moves_;
     const std::stop_token* stop_ = nullptr;
     std::string address_ = "the cluster";
     std::string reason_;
