@@ -859,6 +859,19 @@ TEST_F(asio_test, WorkIsCancelledOnTimeIfItBeginsByShorteningTheLease) {
     });
 }
 
+TEST_F(asio_test, ACallerThatRepeatsARefusedWhileHeldDoesNotBlockTheLoop) {
+    asio_lock lock{redis, "k"};
+    const auto nothing = []() -> task { co_return; };
+    bool has_loop_run = false;
+    const auto work = [&]() -> task {
+        asio::post(io, [&] { has_loop_run = true; });
+        EXPECT_THROW(co_await while_held(lock, nothing()), std::runtime_error);
+        EXPECT_TRUE(has_loop_run);
+    };
+    run([&]() -> task { co_await while_held(lock, work()); });
+    EXPECT_TRUE(has_loop_run);
+}
+
 TEST_F(asio_test, WorkThatStoodStillUntilItsLeaseWasOverIsNoSuccess) {
     asio_lock lock{redis, "k", {.ttl = 300ms, .watchdog = redis.watchdog()}};
     const auto work = [&]() -> task {

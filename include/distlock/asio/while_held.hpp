@@ -43,16 +43,19 @@ struct when_done_or_lost {
 /// Marks a lock object as used by one while_held(). Two at once could not tell their leases apart, and would release each other's.
 class asio_term {
 public:
+    /// Returns the error to be thrown if another call is using the lock; otherwise nullptr.
     template <class AsioLock>
-    explicit asio_term([[maybe_unused]] AsioLock& lock) {
+    std::exception_ptr begin([[maybe_unused]] AsioLock& lock) const {
         if constexpr (requires { lock.its_->seen; }) {
             if (!lock.its_->seen->term.expired()) {
-                throw net_exception{std::make_error_code(std::errc::resource_deadlock_would_occur),
-                                    "while_held " + in_quotes(lock.key()) +
-                                        ": another call is still using this lock object: wait for its end"};
+                return std::make_exception_ptr(
+                    net_exception{std::make_error_code(std::errc::resource_deadlock_would_occur),
+                                  "while_held " + in_quotes(lock.key()) +
+                                      ": another call is still using this lock object: wait for its end"});
             }
             lock.its_->seen->term = alive_;
         }
+        return nullptr;
     }
 
 private:
@@ -78,13 +81,18 @@ template <class AsioLock>
     requires requires(AsioLock& lock) { lock.async_lost(detail::net::use_awaitable); }
 detail::net::awaitable<bool> while_held(AsioLock& lock, detail::net::awaitable<void> work) {
     namespace net = detail::net;
-    const detail::asio_term term{lock};
+    const auto here = co_await net::this_coro::executor;
+    const detail::asio_term term;
+    if (const auto refusal = term.begin(lock)) {
+        // A caller that tries again at once must not keep the other call from ending.
+        co_await net::post(here, net::use_awaitable);
+        std::rethrow_exception(refusal);
+    }
     co_await lock.async_lock(net::use_awaitable);
     if (!lock.owns_lock()) { // our executor was busy for too long
         lock.unlock();
         co_return false;
     }
-    const auto here = co_await net::this_coro::executor;
     const detail::when_done_or_lost ends;
     bool is_lost = false;
     std::exception_ptr error;
