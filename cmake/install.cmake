@@ -50,9 +50,11 @@ configure_file(cmake/distlock-mutex.pc.in distlock-mutex.pc.in @ONLY)
 set(pc_file ${PROJECT_BINARY_DIR}/pkgconfig/$<CONFIG>/distlock-mutex.pc) # CMAKE_DEBUG_POSTFIX changes the library's name
 file(GENERATE OUTPUT ${pc_file} INPUT ${PROJECT_BINARY_DIR}/distlock-mutex.pc.in)
 # The configurations' files have the same time stamp, so CMake would take the one that is installed for up to date.
-install(CODE "cmake_path(APPEND CMAKE_INSTALL_PREFIX [[${CMAKE_INSTALL_LIBDIR}]] OUTPUT_VARIABLE distlock_libraries)
-    file(REMOVE \"\$ENV{DESTDIR}\${distlock_libraries}/pkgconfig/distlock-mutex.pc\")" ${when_asked})
+# This variable switches that check off (cmFileInstaller in CMake's source).
+install(CODE [[set(distlock_always "$ENV{CMAKE_INSTALL_ALWAYS}")
+    set(ENV{CMAKE_INSTALL_ALWAYS} 1)]] ${when_asked})
 install(FILES ${pc_file} DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig ${when_asked})
+install(CODE [[set(ENV{CMAKE_INSTALL_ALWAYS} "${distlock_always}")]] ${when_asked})
 
 # `cpack -G DEB` in the build folder makes a package for Debian.
 if(PROJECT_IS_TOP_LEVEL)
