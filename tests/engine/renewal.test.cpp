@@ -374,8 +374,17 @@ TEST(Renewal, that_is_hurried_asks_for_all_that_is_left_of_a_longer_lease) {
     EXPECT_EQ(one.send(requested + 10s), "89898");
     EXPECT_EQ(one.it.answered(yes(), requested + 11s), result::renewed);
     EXPECT_LT(validity(requested, 100s) - one.held.valid_until(), 1ms);
-    EXPECT_EQ(one.it.due(), requested + 10s + 89898ms - 20s);
+    EXPECT_EQ(one.it.due(), one.held.valid_until() + detail::drift_allowance(30s) - 20s);
     EXPECT_EQ(one.send(one.it.due()), "30000");
+}
+
+TEST(Renewal, comes_in_time_after_a_very_long_lease_was_hurried) {
+    lease one;
+    one.held.extend(requested, 1h);
+    one.it.begin();
+    one.it.hurry(requested + 10s);
+    one.send_and_answer(requested + 10s, yes());
+    EXPECT_GT(one.held.valid_until() - one.it.due(), 19s);
 }
 
 TEST(Renewal, can_be_hurried_after_the_last_one_but_not_beyond_max_hold) {

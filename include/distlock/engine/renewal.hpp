@@ -196,15 +196,15 @@ public:
     }
 
 private:
-    /// A third of the ttl after the last one was sent, and later by as much as that one was longer than the ttl. Never, if it has reached max_hold.
+    /// A third of the ttl after the last one was sent, and later by as much as that one is valid longer than usual. Never, if it has reached max_hold.
     time_point due_after_renewal() const noexcept {
         const auto counts_for = std::min(ttl_, hold_.longest_promise());
         if (ends_ - (sent_ + counts_for) < milliseconds{1}) {
             return time_point::max();
         }
         const auto usual = std::min(options_.ttl, hold_.longest_promise());
-        const auto surplus = counts_for - usual;
-        return sent_ + std::max(surplus, milliseconds::zero()) + lease_clock::duration{usual} / 3;
+        const auto surplus = validity(sent_, std::max(counts_for, usual)) - validity(sent_, usual);
+        return sent_ + surplus + lease_clock::duration{usual} / 3;
     }
 
     // Retries every ttl/30, and at least once a second. This allows about 20 attempts or more before the lease expires, without
