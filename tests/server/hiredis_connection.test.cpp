@@ -739,6 +739,13 @@ TEST_F(HiredisConnection, ServerRestart) {
     }
 }
 
+TEST_F(HiredisConnection, SaysWhyItIsNotReady) {
+    hiredis_connection conn{server().url_unix(), {.user = "nobody", .password = "wrong"}};
+    EXPECT_TRUE(test::eventually([&] {
+        return conn.ready(lease_clock::now() + 1s) == readiness::no && conn.last_error().starts_with("WRONGPASS");
+    }));
+}
+
 TEST_F(HiredisConnection, StreamThatWentStaleCostsNoCommand) {
     hiredis_connection conn{server().url_unix()};
     for (int n = 0; n < 5; ++n) {
