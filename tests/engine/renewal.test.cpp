@@ -409,6 +409,14 @@ TEST(Renewal, is_only_hurried_until_it_is_confirmed) {
     EXPECT_FALSE(one.it.write(needless, requested + 11s));
 }
 
+TEST(Renewal, is_retried_sooner_while_it_only_counts_for_a_short_time) {
+    lease one;
+    one.held.extension_unknown(requested, 3s);
+    one.send(requested + 1s);
+    one.it.failed(errc::unreachable, requested + 2s);
+    EXPECT_EQ(one.it.due(), requested + 2100ms);
+}
+
 // ---- danger zone
 
 TEST(Renewal, warns_once_when_the_danger_zone_begins) {

@@ -196,13 +196,16 @@ public:
     }
 
 private:
+    /// For how long a renewal counts. That is less than the ttl while a shorter extension may still arrive.
+    milliseconds usual_ttl() const noexcept { return std::min(options_.ttl, hold_.longest_promise()); }
+
     /// A third of the ttl after the last one was sent, and later by as much as that one is valid longer than usual. Never, if it has reached max_hold.
     time_point due_after_renewal() const noexcept {
         const auto counts_for = std::min(ttl_, hold_.longest_promise());
         if (ends_ - (sent_ + counts_for) < milliseconds{1}) {
             return time_point::max();
         }
-        const auto usual = std::min(options_.ttl, hold_.longest_promise());
+        const auto usual = usual_ttl();
         const auto surplus = validity(sent_, std::max(counts_for, usual)) - validity(sent_, usual);
         return sent_ + surplus + lease_clock::duration{usual} / 3;
     }
@@ -212,7 +215,7 @@ private:
     void try_again(time_point now) noexcept {
         constexpr lease_clock::duration shortest = std::chrono::milliseconds{1};
         constexpr lease_clock::duration longest = std::chrono::seconds{1};
-        next_ = now + std::clamp(tolerance(), shortest, longest);
+        next_ = now + std::clamp(lease_clock::duration{usual_ttl()} / 30, shortest, longest);
     }
 
     const protocol::exclusive& protocol_;
