@@ -155,6 +155,14 @@ TEST_F(Election, a_shortening_that_a_master_has_not_answered_limits_later_extens
     EXPECT_LT(lock.remaining(), 10s);
 }
 
+TEST_F(Election, a_shortening_that_is_repeated_still_shortens_the_keys) {
+    masters.one_is_late = true;
+    masters.plan = {granted, done, done, done};
+    lock.lock();
+    EXPECT_TRUE(lock.extend(10s) && lock.extend(10s) && lock.extend(30s));
+    EXPECT_EQ(masters.log, (lines{first_question, "exactly 10000", "exactly 10000", "at least 30000"}));
+}
+
 TEST_F(Election, a_refused_shortening_counts_if_a_master_may_still_carry_it_out) {
     masters.one_is_late = true;
     masters.plan = {granted, {reply::error("OOM")}};

@@ -38,7 +38,9 @@ public:
         for (bool again = false; lease_.is_owned(); again = true) {
             const auto sent = Clock::now();
             protocol::command command;
-            const bool shortens = validity(sent, ttl) < hold_.valid_until();
+            // A shortening without an answer has cut the lease as we know it, but maybe not the key.
+            const bool shortens = validity(sent, ttl) < hold_.valid_until() ||
+                                  (ttl >= hold_.longest_promise() && ttl < hold_.longest_ttl());
             write(command, std::max(ttl, std::chrono::ceil<milliseconds>(lease_.min_hold_ends() - sent)), shortens);
             auto before = hold_.begin_extension(sent, ttl);
             // The watchdog is paused, so we have to be back when a shortened lease ends, and tell the loss.
