@@ -298,6 +298,21 @@ TEST_F(Conversation, is_not_ready_for_a_quorum_until_a_refused_release_is_carrie
     EXPECT_EQ(with->ready({}), readiness::now);
 }
 
+// Otherwise each attempt would add a release, for as long as the server behind the proxy is away.
+TEST_F(Conversation, is_not_ready_for_a_quorum_while_a_proxy_cannot_deliver_over_a_thousand_releases) {
+    open();
+    there.answer = [](const argv&) { return "-upstream failure\r\n"; };
+    for (int i = 0; i <= 1000; ++i) {
+        ASSERT_EQ(with->ready({}), readiness::now) << "its other shards may be well";
+        wait(ask_to_release());
+    }
+    there.answer = [](const argv&) { return ":1\r\n"; };
+    EXPECT_EQ(with->ready({}), readiness::no);
+    EXPECT_EQ(with->last_error(), "it answers with the error of a proxy");
+    waiting_clock::time += 101ms;
+    EXPECT_EQ(with->ready({}), readiness::now);
+}
+
 TEST_F(Conversation, a_new_connection_is_not_ready_before_the_reply_to_a_release_that_was_refused) {
     open();
     there.answer = [&](const argv&) { return there.streams == 1 ? "-LOADING not yet\r\n" : ""; };

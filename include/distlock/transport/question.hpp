@@ -170,16 +170,19 @@ public:
     ~chain() { clear(); }
 
     bool empty() const noexcept { return !first_; }
+    std::size_t size() const noexcept { return size_; }
     Question* first() const noexcept { return first_.get(); }
     Question* last() const noexcept { return last_; }
 
     void push_back(handle one) noexcept {
+        ++size_;
         one->before = last_;
         auto& link = last_ != nullptr ? last_->next : first_;
         last_ = one.get();
         link = std::move(one);
     }
     void push_front(handle one) noexcept {
+        ++size_;
         (first_ ? first_->before : last_) = one.get();
         one->next = std::move(first_);
         first_ = std::move(one);
@@ -190,12 +193,14 @@ public:
         auto taken = std::move(link);
         link = std::move(taken->next);
         (link ? link->before : last_) = std::exchange(taken->before, nullptr);
+        --size_;
         return taken;
     }
     handle take_first() noexcept { return take(*first_); }
     void append(chain&& others) noexcept {
         if (!others.empty()) {
             push_back(std::move(others.first_));
+            size_ += std::exchange(others.size_, 0) - 1;
             last_ = std::exchange(others.last_, nullptr);
         }
     }
@@ -208,6 +213,7 @@ public:
 private:
     handle first_;
     Question* last_ = nullptr;
+    std::size_t size_ = 0;
 };
 
 } // namespace distlock::detail

@@ -154,6 +154,11 @@ public:
         }
         if (whose->is_release) {
             refusal_ = whose->coming.is_error() ? protocol::temporary_code(whose->coming.text()) : std::string_view{};
+            // A proxy's other shards may be well, so its errors only count once the releases pile up.
+            constexpr std::size_t many = 1000;
+            if (protocol::is_from_a_proxy(whose->coming) && refused_.size() + asked_.size() + unsent_.size() >= many) {
+                refusal_ = "with the error of a proxy";
+            }
         }
         if (whose->was_sent_early && !whose->coming.is_integer(1) && !std::exchange(whose->was_repeated, true)) {
             // This release may have overtaken an older command on the previous connection. That connection is closed by now, so release again.
@@ -179,7 +184,7 @@ public:
         return true;
     }
 
-    /// The error code with which the server has refused the latest release for now, as long as that is still to be repeated; otherwise empty.
+    /// How the server or its proxy has refused the latest release for now, for messages, as long as that is still to be repeated; otherwise empty.
     std::string_view refusal() const noexcept { return empty() && refused_.empty() ? std::string_view{} : refusal_; }
 
     // ---- errors
@@ -418,7 +423,7 @@ private:
     chain<question_type> refused_;                         // releases to be sent again
     std::size_t abandoned_ = 0;                            // attempts, since the server last had caught up
     std::uint64_t searched_for_ = 0;                       // this stream has got all releases that were unsent
-    std::string_view refusal_;                             // of the latest release: a code from the table of errors
+    std::string_view refusal_;                             // of the latest release: a string literal
     std::vector<const protocol::script*> texts_under_way_; // of releases in asked_
     bool shares_texts_ = true;
     bool was_text_refused_ = false; // since the server last had answered everything
