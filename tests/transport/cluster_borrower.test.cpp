@@ -103,6 +103,25 @@ TEST_F(ClusterBorrower, a_command_for_a_healthy_master_keeps_most_of_its_time_wh
     EXPECT_GT(time_after_failure_of(0), 20ms);
 }
 
+TEST_F(ClusterBorrower, a_command_keeps_most_of_its_time_after_a_slot_has_moved) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv&) { return "-MOVED 1 n:1\r\n"; };
+    ASSERT_TRUE(is_served());
+    servers[0].answer = servers[1].answer;
+    for (auto& each : servers) {
+        each.delay = 60ms;
+    }
+    EXPECT_TRUE(lock.execute(del, test::waiting_clock::now() + 100ms, ec).is_integer(1));
+}
+
+TEST_F(ClusterBorrower, an_old_reply_that_nobody_has_read_does_not_halve_the_time_of_a_command) {
+    ASSERT_TRUE(is_served());
+    servers[0].delay = 60ms;
+    lock.send(del, no_deadline, ec);
+    test::waiting_clock::time += 2s;
+    EXPECT_TRUE(lock.execute(del, test::waiting_clock::now() + 100ms, ec).is_integer(1));
+}
+
 TEST_F(ClusterBorrower, a_slot_counts_as_failed_if_the_node_that_imports_it_has_failed) {
     ASSERT_TRUE(is_served());
     servers[0].answer = [](const test::resp::argv&) { return "-ASK " + std::to_string(slot_of("k")) + " n:1\r\n"; };

@@ -311,7 +311,7 @@ private:
         if (may_be_replaced(answer, by) || protocol::has_code(answer.text(), "NOREPLICAS")) {
             here().suspect(by);
         } else if (protocol::has_code(answer.text(), "MOVED")) {
-            here().suspect(); // more slots have probably moved
+            here().note_move(); // more slots have probably moved
         }
         return slot_redirection_in(answer.text(), by.address.host);
     }
@@ -360,7 +360,7 @@ private:
             here().see_to_releases(); // again: they may have a new master now
             // If we have to connect first, use only half of the time: the node may be gone, and the next one needs the rest.
             const auto now = Clock::now();
-            const bool is_short = i == 0 && deadline > now && !at(*to).is_open();
+            const bool is_short = i == 0 && deadline > now && at(*to).has_to_connect();
             // Only for attempts: otherwise one slow node would keep a watchdog from noticing stops at all others.
             if (protocol::takes_a_lock(argv)) {
                 at(*to).expect(here().waiting.latest_answer);

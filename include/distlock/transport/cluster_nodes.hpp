@@ -103,6 +103,11 @@ public:
         const std::lock_guard guard{monitor_};
         is_stale_ = doubts_all_ = true;
     }
+    /// The same because a slot has moved. That is less urgent: the nodes redirect us meanwhile.
+    void note_move() {
+        const std::lock_guard guard{monitor_};
+        is_stale_ = true;
+    }
     /// The same because a node has failed. All others are asked for the map before it.
     void suspect(const node& which) {
         const std::lock_guard guard{monitor_};
