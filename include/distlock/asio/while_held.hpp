@@ -50,7 +50,7 @@ public:
             if (!lock.its_->seen->term.expired()) {
                 return std::make_exception_ptr(
                     net_exception{std::make_error_code(std::errc::resource_deadlock_would_occur),
-                                  "while_held " + in_quotes(lock.key()) +
+                                  "while_held " + in_quotes(lock.its_->lock.key()) +
                                       ": another call is still using this lock object: wait for its end"});
             }
             lock.its_->seen->term = alive_;
