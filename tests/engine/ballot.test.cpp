@@ -77,18 +77,14 @@ TEST_F(Ballot, reports_each_failover_once_when_the_next_master_is_connected) {
     EXPECT_FALSE(way.may_move());
     b.has_sentinels = c.has_sentinels = true;
     EXPECT_TRUE(way.may_move());
-    a.was_replaced = true;
-    EXPECT_FALSE(way.has_moved({})) << "only sentinels replace a master";
+    EXPECT_FALSE(way.has_moved({})) << "a master that is away, or a new connection to the same one";
+    EXPECT_EQ((std::array{a.looks, b.looks, c.looks}), (std::array{0, 1, 1}));
 
-    b.was_replaced = c.was_replaced = true;
+    b.successors = c.successors = 1;
     EXPECT_TRUE(way.has_moved({}));
     EXPECT_FALSE(way.has_moved({}));
-
-    c.connects_in(1s);
-    EXPECT_FALSE(way.has_moved({})) << "or all leases would be renewed twice a second while it is away";
-    manual_clock::advance(1s);
+    ++c.successors;
     EXPECT_TRUE(way.has_moved({}));
-    EXPECT_FALSE(way.has_moved({}));
 }
 
 TEST_F(Ballot, asks_all_masters_and_ends_when_most_agree) {

@@ -39,7 +39,8 @@ public:
 
     bool rests() const { return is_resting; }
     bool may_move() const noexcept { return has_sentinels; }
-    bool has_moved(time_point until) { return std::exchange(was_replaced, false) || ready(until) != readiness::now; }
+    bool has_moved(time_point /*until*/) { return ++looks > 0; }
+    std::uint64_t failovers() const { return successors; }
     readiness ready(time_point /*until*/) const {
         return is_down ? readiness::no : manual_clock::now() < connected_at_ ? readiness::later : readiness::now;
     }
@@ -85,7 +86,8 @@ public:
     bool is_down = false;
     bool is_resting = false;
     bool has_sentinels = false;
-    bool was_replaced = false;
+    int looks = 0; ///< for the next master
+    std::uint64_t successors = 0;
     std::error_code send_error;
     std::string trouble = "broken";
 

@@ -892,6 +892,10 @@ TEST_F(Borrower, reports_each_move_of_the_master_once) {
     moving.execute(ping, in(1s), ec);
     EXPECT_FALSE(moving.has_moved(in(1h)));
     EXPECT_EQ(moving.address(), "mymaster at 127.0.0.1:7000");
+    EXPECT_EQ(moving.failovers(), 1U);
+    moving.drop();
+    moving.execute(ping, in(1s), ec);
+    EXPECT_EQ(moving.failovers(), 1U) << "it is the same master";
 }
 
 TEST_F(Borrower, the_master_may_have_moved_while_there_was_no_connection) {

@@ -64,13 +64,20 @@ public:
 
     /// Whether sentinels may replace it.
     bool may_move() const noexcept { return detail::may_move(conn_); }
-    /// Asks the sentinels until `until`. Returns true, once, when we have a new connection, which may lead to another server. Not before: a quorum
-    /// goes on without a master that stays away.
+    /// Asks the sentinels until `until`. Returns true, once, when we are connected to its successor.
     bool has_moved([[maybe_unused]] time_point until) {
-        if constexpr (requires { conn_.has_moved(until); }) {
-            was_away_ = (may_move() && conn_.has_moved(until)) || was_away_;
+        if constexpr (requires {
+                          conn_.has_moved(until);
+                          conn_.failovers();
+                      }) {
+            if (may_move() && conn_.has_moved(until) && !wants_rest()) {
+                conn_.ready(Clock::now()); // begins to connect
+            }
+            const auto count = conn_.failovers();
+            return std::exchange(failovers_, count) != count;
+        } else {
+            return false;
         }
-        return was_away_ && conn_.ready(Clock::now()) == readiness::now && std::exchange(was_away_, false);
     }
 
     /// A round begins. With `may_rest`, we do not connect to it if it wants_rest(). Until `sure_by`, the command waits for the sentinels of a
@@ -393,9 +400,9 @@ private:
     time_point asked_at_{};                         // its patience counts from here
     time_point owes_since_{};                       // since when it owes us the next reply
     std::uint64_t ticket_ = 0;                      // of our last command
+    std::uint64_t failovers_ = 0;                   // at the last call of has_moved()
     bool was_told_ = false;                         // this round's release was sent to it
     bool may_rest_ = false;                         // in this round
-    bool was_away_ = false;                         // see has_moved()
     bool is_forbidden_ = false;                     // its latest reply says that it will not take this key from us
     int rejoins_ = 0;                               // how often it was asked to restore the key in this round
     const protocol::script* code_ = nullptr;        // the script that it is asked to run

@@ -264,6 +264,8 @@ public:
     /// See conversation.
     bool awaits_sentinels() { return may_move() && common().awaits_sentinels(); }
     /// See conversation.
+    std::uint64_t failovers() { return common().failovers(); }
+    /// See conversation.
     bool rests() {
         const bool does = common().rests();
         if (does) {

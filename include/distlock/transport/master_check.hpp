@@ -31,10 +31,13 @@ public:
 
     /// Called before note_login(). True if the master has changed since the last login, even if that one has come back meanwhile.
     bool has_failed_over() const noexcept { return !is_same(master_, session_.server()) || epoch_ != session_.epoch(); }
+    /// How often that was so, after the first login.
+    std::uint64_t failovers() const noexcept { return failovers_; }
 
     /// Called after each login. Forgets checks in progress, because they are older than the search that has led to this master.
     /// `searched_at`: when that search began.
     void note_login(time_point searched_at) {
+        failovers_ += logins_ > 0 && has_failed_over() ? 1U : 0U;
         ++logins_;
         master_ = session_.server();
         epoch_ = session_.epoch();
@@ -151,6 +154,7 @@ private:
     endpoint left_for_;                  // the other master that a check has found last
     bool asks_others_ = false; // the next check begins with another sentinel than the one that has answered last
     std::uint64_t logins_ = 0;
+    std::uint64_t failovers_ = 0;
     time_point check_at_{};   // when to ask again, or to look for the answer
     session::finder pending_; // the sentinels have been asked, and have not answered yet
     time_point begun_at_{};
