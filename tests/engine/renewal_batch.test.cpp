@@ -49,12 +49,44 @@ protected:
 
 using RenewalBatchPipelined = batch_test<scripted_pipeline>;
 
-TEST_F(RenewalBatchPipelined, sends_all_in_half_of_the_time_before_it_reads_a_reply) {
+TEST_F(RenewalBatchPipelined, sends_all_before_it_reads_a_reply) {
     expect_renewal("a").after(1ms).meanwhile([this] { EXPECT_EQ(redis.sent(), 3U); });
     expect_renewal("b").answers(reply::error("OOM command not allowed"));
     expect_renewal("c");
     EXPECT_EQ(send(), confirmed_and_missed(2, 1));
     EXPECT_TRUE(is_renewed(a) && !is_renewed(b) && is_renewed(c));
+    EXPECT_EQ(redis.calls().back().deadline, begun + 1s) << "it may need that long to connect";
+}
+
+// A user's client may lead to several shards.
+TEST_F(RenewalBatchPipelined, keeps_half_of_the_time_for_a_while_after_all_of_it_was_in_vain) {
+    struct slow_to_connect : scripted_pipeline {
+        static void send(std::span<const std::string_view>, time_point deadline, std::error_code& error) {
+            manual_clock::sleep_until(deadline);
+            error = errc::unreachable;
+        }
+    } hanging;
+    detail::renewal_batch<slow_to_connect, manual_clock> over{hanging};
+    for (const auto expected : {900ms, 450ms, 450ms, 450ms, 450ms, 900ms}) {
+        std::vector<decltype(over)::entry> all{{&a.renewal}};
+        const auto before = manual_clock::now();
+        over.send(all, before + 900ms, {});
+        EXPECT_EQ(manual_clock::now() - before, expected);
+    }
+}
+
+struct pipeline_to_a_cluster : scripted_pipeline {
+    void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
+        send(argv, deadline, ec);
+    }
+};
+using RenewalBatchToCluster = batch_test<pipeline_to_a_cluster>;
+
+TEST_F(RenewalBatchToCluster, keeps_half_of_the_time_for_the_replies) {
+    make_needless(b);
+    make_needless(c);
+    expect_renewal("a");
+    send();
     EXPECT_EQ(redis.calls().back().deadline, begun + 500ms);
 }
 
@@ -204,14 +236,22 @@ struct blocking_server : scripted_connection {
 };
 using RenewalBatchInTurn = batch_test<blocking_server>;
 
-TEST_F(RenewalBatchInTurn, sends_nothing_more_after_a_failure) {
+TEST_F(RenewalBatchInTurn, goes_on_after_a_failure) {
     make_needless(a);
     expect_renewal("b").after(10ms).fails(errc::unknown_outcome);
-    EXPECT_EQ(send(), confirmed_and_missed(0, 2));
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(1, 1));
     EXPECT_TRUE(b.held.extension_pending());
     EXPECT_TRUE(b.renewal.held_others_up);
     EXPECT_FALSE(c.held.extension_pending());
     EXPECT_FALSE(c.renewal.held_others_up);
+}
+
+TEST_F(RenewalBatchInTurn, a_dead_shard_or_a_lack_of_votes_does_not_cost_the_next_lease) {
+    expect_renewal("a").fails(errc::unreachable);
+    expect_renewal("b").after(100ms).fails(errc::unknown_outcome);
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(1, 2));
 }
 
 TEST_F(RenewalBatchInTurn, leaves_a_renewal_that_would_probably_time_out_to_the_next_batch) {
@@ -257,27 +297,6 @@ TEST_F(RenewalBatchInTurn, without_memory_no_master_has_moved_and_no_release_is_
 }
 
 // ---- over a quorum
-
-struct quorum_that_cannot_overlap : scripted_connection {
-    reply ask(protocol::command& command, time_point deadline, std::error_code& ec) {
-        return execute(command.argv(), deadline, ec);
-    }
-    static bool left_parts() { return false; }
-};
-using RenewalBatchInTurnOverQuorum = batch_test<quorum_that_cannot_overlap>;
-
-TEST_F(RenewalBatchInTurnOverQuorum, goes_on_after_a_lease_that_lacks_votes_but_not_without_any_master) {
-    expect_renewal("a").after(49ms).fails(errc::unknown_outcome);
-    expect_renewal("b").fails(errc::unreachable);
-    EXPECT_EQ(send(), confirmed_and_missed(0, 3));
-    EXPECT_EQ(redis.calls().size(), 2U);
-}
-
-TEST_F(RenewalBatchInTurnOverQuorum, waits_only_once_for_a_master_that_hangs) {
-    expect_renewal("a").after(50ms).fails(errc::unknown_outcome);
-    EXPECT_EQ(send(), confirmed_and_missed(0, 3));
-    EXPECT_EQ(redis.calls().size(), 1U);
-}
 
 /// A quorum that decides on each token after its delay.
 struct slow_quorum : scripted_connection {

@@ -3,7 +3,6 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
-#include "distlock/detail/exchange_time.hpp"
 #include "distlock/engine/exchange.hpp"
 #include "distlock/engine/renewal.hpp"
 #include "distlock/engine/scheduled_renewal.hpp"
@@ -107,6 +106,7 @@ public:
 
 private:
     static constexpr lease_clock::duration worth_noticing = std::chrono::milliseconds{10};
+    static constexpr lease_clock::duration enough_to_connect = std::chrono::milliseconds{900}; // a batch has a second
 
     /// Returns `until`, or the present if there is no time to wait any more.
     time_point unless_hurried(time_point until) const { return hurry_.stop_requested() ? Clock::now() : until; }
@@ -116,8 +116,11 @@ private:
         std::error_code ec;
         std::vector<const protocol::script*> taught;
         const auto begun = Clock::now();
-        // If one of several servers cannot be connected to, keep half of the time for the others' replies.
-        const auto sent_by = exchange<Conn>::has_one_server ? deadline_ : begun + (deadline_ - begun) / 2;
+        // If one of several servers cannot be connected to, keep half of the time for the others' replies. But a simple transport begins
+        // to connect anew with each call, and might never get through. So it gets the whole time, unless that has just been in vain.
+        const bool keeps_half = !exchange<Conn>::has_one_server && (exchange<Conn>::entrusts || halved_batches_ > 0);
+        halved_batches_ -= !again && halved_batches_ > 0 ? 1 : 0;
+        const auto sent_by = keeps_half ? begun + (deadline_ - begun) / 2 : deadline_;
         for (auto& each : all) {
             // A node that has failed may have thousands of leases. It would take too long if each had to hold up a batch first.
             if (!again && !each.of->held_others_up && server_.has_failed_at(each.of->lease.key())) {
@@ -137,6 +140,9 @@ private:
                 }
                 if (ec) {
                     no_answer(each, ec);
+                    if (!keeps_half && Clock::now() - asked_at_ >= enough_to_connect) {
+                        halved_batches_ = 4;
+                    }
                     // The earlier replies may be lost now. Without counts, later ones would be taken for them.
                     if constexpr (!exchange<Conn>::counted) {
                         read_replies(all);
@@ -175,6 +181,7 @@ private:
         }
     }
 
+    /// Goes on after a failure: the transport may lead to a cluster or a quorum, where other leases fare better.
     void ask_in_turn(std::span<entry> all) {
         std::error_code ec;
         lease_clock::duration took{0}; // the last renewal
@@ -190,21 +197,15 @@ private:
                 continue;
             }
             each.is_asked = true;
-            if (!server_.reconnects() && lacks_time) { // a time-out would break it for good
-                ec = errc::unreachable;
+            // After a time-out they wait for their next try instead, so that other leases get a turn. So they do if one would break the transport.
+            if (lacks_time && (ec || !server_.reconnects())) {
+                no_answer(each, errc::unreachable);
+                continue;
             }
-            const auto answer = ec ? reply{} : server_.call(command, unless_hurried(deadline_), ec);
+            const auto answer = server_.call(command, unless_hurried(deadline_), ec);
             took = Clock::now() - asked_at_;
             result_.longest_turn = std::max(took, result_.longest_turn.value_or(took));
-            if (ec) {
-                no_answer(each, ec);
-                // Do not try to connect, or wait, again in this round. But if a quorum fails at once, only this lease may lack votes.
-                const bool goes_on =
-                    exchange<Conn>::asks_several && ec != errc::unreachable && took < shortest_exchange / 2;
-                ec = goes_on ? std::error_code{} : errc::unreachable;
-            } else {
-                answered(each, answer, server_);
-            }
+            ec ? no_answer(each, ec) : answered(each, answer, server_);
         }
     }
 
@@ -283,6 +284,7 @@ private:
     time_point asked_at_{};    // when the current exchange began
     std::uint64_t stream_ = 0; // exchange::next_stream() when the batch began
     std::size_t unread_ = 0;   // at most so many replies were left by exceptions
+    int halved_batches_ = 0;   // still to come; see ask_together()
     result result_;
 };
 
