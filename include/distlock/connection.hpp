@@ -41,7 +41,9 @@ namespace distlock {
 /// - `void entrust(argv, deadline, ec)`: as `send` below, for the release of a lock, which may be carried out late and more than
 ///   once. The connection makes sure that the server gets the command, with the next command at the latest, even if `ec` says that
 ///   it could not be sent now. Without this member a release is lost if it is refused or the stream breaks, and the lock is not used again.
-///   It is only used if the transport has `send` and `receive` too.
+///   It is only used if the transport has `send` and `receive` too. Such a transport should also go on connecting where its last call has
+///   stopped: a watchdog gives its `send` only half a second. And if its `await` takes a stop token, it should keep the stream for other commands
+///   open at the deadline: a timed wait then leaves no time to reconnect.
 /// - `duration spare_time() const`: for a transport that cannot reconnect, so that a time-out breaks it for good. A waiting lock allows `await`
 ///   to take this much longer than usual, and does not try again after an `ec`.
 /// - `const void* unshared() const`: identifies the stream, for example by `this`. Any thread may call it. A lock then refuses a watchdog that
@@ -69,6 +71,8 @@ concept connection = requires(C& c, std::span<const std::string_view> argv, leas
 /// destructor wait for the reply to the last unlock(). A wrapper around one of our connections should forward both, `await` and `entrust`: ours keep
 /// outstanding replies, also after `execute` or an `ec`. Otherwise two lock objects that share the wrapper may miscount their `replicas`.
 /// Wrappers that different threads use, a watchdog's included, each need `another()` connection, or they get each other's replies.
+/// With sentinels or a cluster, better use our connection itself. Over a wrapper, a watchdog only notices a failover at its next renewal, and a lock
+/// that finds too few `replicas` does not look for another master.
 /// Over a wrapper, the outcome of an unlock() is lost once a later reply is read, or after a thousand later unlock()s.
 template <class C>
 concept pipelined_connection = connection<C> &&
