@@ -12,7 +12,6 @@
 #include <chrono>
 #include <filesystem>
 #include <fstream>
-#include <iterator>
 #include <string>
 
 namespace distlock::test {
@@ -22,7 +21,8 @@ inline bool others_sleep() {
     const std::filesystem::directory_iterator threads{"/proc/self/task"};
     return std::all_of(begin(threads), end(threads), [](const auto& each) {
         std::ifstream file{each.path() / "stat"};
-        const std::string stat{std::istreambuf_iterator<char>{file}, {}};
+        std::string stat;
+        std::getline(file, stat); // a stream iterator would throw if the thread has just ended
         const auto name_ends = stat.rfind(") ");
         return each.path().filename() == std::to_string(::gettid()) || name_ends == stat.npos ||
                stat[name_ends + 2] == 'S';
