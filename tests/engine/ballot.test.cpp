@@ -75,7 +75,7 @@ TEST_F(Ballot, lets_a_master_rest_that_has_refused_another_round_meanwhile) {
 TEST_F(Ballot, reports_each_failover_once_when_the_next_master_is_connected) {
     detail::exchange<ballot_type> way{*ballot};
     EXPECT_FALSE(way.may_move());
-    b.has_sentinels = c.has_sentinels = true;
+    b.has_sentinels = c.has_sentinels = c.is_down = true;
     EXPECT_TRUE(way.may_move());
     EXPECT_FALSE(way.has_moved({})) << "a master that is away, or a new connection to the same one";
     EXPECT_EQ((std::array{a.looks, b.looks, c.looks}), (std::array{0, 1, 1}));
@@ -85,6 +85,13 @@ TEST_F(Ballot, reports_each_failover_once_when_the_next_master_is_connected) {
     EXPECT_FALSE(way.has_moved({}));
     ++c.successors;
     EXPECT_TRUE(way.has_moved({}));
+}
+
+TEST_F(Ballot, begins_to_connect_to_the_next_master_unless_that_has_just_refused_us) {
+    a.has_sentinels = b.has_sentinels = c.has_sentinels = true;
+    b.is_down = c.is_down = c.is_resting = true;
+    ballot->has_moved({});
+    EXPECT_EQ((std::array{a.calls_of_ready, b.calls_of_ready, c.calls_of_ready}), (std::array{0, 1, 0}));
 }
 
 TEST_F(Ballot, asks_all_masters_and_ends_when_most_agree) {

@@ -163,6 +163,13 @@ TEST_F(Election, a_shortening_that_is_repeated_still_shortens_the_keys) {
     EXPECT_EQ(masters.log, (lines{first_question, "exactly 10000", "exactly 10000", "at least 30000"}));
 }
 
+TEST_F(Election, an_extension_after_an_answered_shortening_cannot_shorten_the_keys) {
+    masters.plan = {granted, done, done};
+    lock.lock();
+    EXPECT_TRUE(lock.extend(10s) && lock.extend(20s));
+    EXPECT_EQ(masters.log, (lines{first_question, "exactly 10000", "at least 20000"}));
+}
+
 TEST_F(Election, a_refused_shortening_counts_if_a_master_may_still_carry_it_out) {
     masters.one_is_late = true;
     masters.plan = {granted, {reply::error("OOM")}};

@@ -39,9 +39,13 @@ public:
 
     bool rests() const { return is_resting; }
     bool may_move() const noexcept { return has_sentinels; }
-    bool has_moved(time_point /*until*/) { return ++looks > 0; }
+    bool has_moved(time_point /*until*/) {
+        ++looks;
+        return is_down;
+    }
     std::uint64_t failovers() const { return successors; }
     readiness ready(time_point /*until*/) const {
+        ++calls_of_ready;
         return is_down ? readiness::no : manual_clock::now() < connected_at_ ? readiness::later : readiness::now;
     }
     void send(words argv, time_point deadline, std::error_code& ec) {
@@ -93,6 +97,7 @@ public:
 
     std::vector<std::vector<std::string>> commands;
     duration time_to_send{}; ///< what the last send() was given
+    mutable int calls_of_ready = 0;
     int drops = 0;
     static inline std::size_t waited_for = 0; ///< how many masters the last wait_any() was given
 

@@ -75,6 +75,16 @@ TEST_F(RenewalBatchPipelined, keeps_half_of_the_time_for_a_while_after_all_of_it
     }
 }
 
+TEST_F(RenewalBatchPipelined, still_gives_the_whole_time_after_a_quick_refusal) {
+    make_needless(b);
+    make_needless(c);
+    expect_renewal("a").fails(errc::unreachable);
+    send();
+    expect_renewal("a");
+    send();
+    EXPECT_EQ(redis.calls().back().deadline, begun + 1s);
+}
+
 struct pipeline_to_a_cluster : scripted_pipeline {
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         send(argv, deadline, ec);
@@ -259,6 +269,15 @@ TEST_F(RenewalBatchInTurn, leaves_a_renewal_that_would_probably_time_out_to_the_
     expect_renewal("b").after(300ms);
     EXPECT_EQ(send(), confirmed_and_missed(2, 0));
     EXPECT_LE(c.renewal.lease.due(), begun);
+}
+
+TEST_F(RenewalBatchInTurn, tries_its_first_renewal_even_if_its_time_is_over) {
+    make_needless(b);
+    make_needless(c);
+    manual_clock::advance(1001ms);
+    expect_renewal("a").fails(errc::unreachable);
+    EXPECT_EQ(send(), confirmed_and_missed(0, 1));
+    EXPECT_EQ(redis.calls().size(), 1U);
 }
 
 TEST_F(RenewalBatchInTurn, begins_no_further_renewal_when_it_is_hurried) {

@@ -898,6 +898,15 @@ TEST_F(Borrower, reports_each_move_of_the_master_once) {
     EXPECT_EQ(moving.failovers(), 1U) << "it is the same master";
 }
 
+TEST_F(Borrower, the_first_master_is_no_failover) {
+    master.port = 7000;
+    transport moving{through_sentinels()};
+    EXPECT_TRUE(moving.has_to_connect());
+    moving.execute(ping, in(1s), ec);
+    EXPECT_FALSE(moving.has_to_connect());
+    EXPECT_EQ(moving.failovers(), 0U);
+}
+
 TEST_F(Borrower, the_master_may_have_moved_while_there_was_no_connection) {
     transport moving{through_sentinels()};
     EXPECT_TRUE(moving.has_moved(in(1h)));

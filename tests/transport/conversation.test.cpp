@@ -6,6 +6,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <chrono>
 #include <functional>
@@ -227,6 +228,15 @@ TEST_F(Conversation, is_unresponsive_from_the_second_connection_without_an_answe
     there.answer = [](const argv&) { return ":1\r\n"; };
     open();
     EXPECT_FALSE(with->is_unresponsive());
+}
+
+TEST_F(Conversation, is_unresponsive_if_it_only_answers_the_asking_in_front_of_a_command) {
+    there.answer = [](const argv& words) { return words[0] == "ASKING" ? "+OK\r\n" : ""; };
+    const auto asked = std::make_shared<question<one_thread_clock>>();
+    asked->write(std::array<std::string_view, 2>{"DEL", "k"}, 1s, true);
+    with->ask(asked, in(5s));
+    expect_failure(asked, errc::unknown_outcome, "no reply in time");
+    EXPECT_TRUE(with->is_unresponsive());
 }
 
 TEST_F(Conversation, tries_no_further_address_after_the_time_to_connect_or_after_a_refusal) {

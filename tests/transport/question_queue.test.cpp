@@ -812,5 +812,16 @@ TEST(QuestionChain, unlinks_its_questions_when_it_is_overwritten_or_destroyed) {
     EXPECT_EQ(second.use_count(), 1);
 }
 
+TEST(ChainOfQuestions, counts_those_that_it_takes_over_from_another) {
+    chain<question<set_clock>> some;
+    chain<question<set_clock>> others;
+    for (auto* const to : {&some, &others, &others, &others}) {
+        to->push_front(std::make_shared<question<set_clock>>());
+    }
+    some.append(std::move(others));
+    EXPECT_EQ(some.size(), 4U);
+    EXPECT_EQ(others.size(), 0U); // NOLINT(bugprone-use-after-move): the queue uses it again
+}
+
 } // namespace
 } // namespace distlock::detail
