@@ -71,7 +71,7 @@ concept connection = requires(C& c, std::span<const std::string_view> argv, leas
 /// destructor wait for the reply to the last unlock(). A wrapper around one of our connections should forward both, `await` and `entrust`: ours keep
 /// outstanding replies, also after `execute` or an `ec`. Otherwise two lock objects that share the wrapper may miscount their `replicas`.
 /// Wrappers that different threads use, a watchdog's included, each need `another()` connection, or they get each other's replies.
-/// With sentinels or a cluster, better use our connection itself. Over a wrapper, a watchdog only notices a failover at its next renewal, and a lock
+/// With sentinels or a cluster, prefer our connection to a wrapper. Over a wrapper, a watchdog only notices a failover at its next renewal, and a lock
 /// that finds too few `replicas` does not look for another master.
 /// Over a wrapper, the outcome of an unlock() is lost once a later reply is read, or after a thousand later unlock()s.
 template <class C>

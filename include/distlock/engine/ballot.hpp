@@ -204,7 +204,7 @@ public:
         of_quorum_->for_split_votes.was_in_vain(until);
     }
 
-    /// See exchange. True if it is for any master.
+    /// See exchange. One master is enough to make these true.
     /// @{
     bool may_move() const noexcept { return std::ranges::any_of(masters_, &voter<Conn, Clock>::may_move); }
     bool has_moved(time_point until) {

@@ -197,7 +197,7 @@ private:
                 continue;
             }
             each.is_asked = true;
-            // After a time-out they wait for their next try instead, so that other leases get a turn. So they do if one would break the transport.
+            // After a time-out, put the rest off so that other leases get a turn. Do the same if a time-out would break the transport for good.
             if (lacks_time && (ec || !server_.reconnects())) {
                 no_answer(each, errc::unreachable);
                 continue;
