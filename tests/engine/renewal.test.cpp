@@ -374,7 +374,7 @@ TEST(Renewal, that_is_hurried_asks_for_all_that_is_left_of_a_longer_lease) {
     EXPECT_EQ(one.send(requested + 10s), "89898");
     EXPECT_EQ(one.it.answered(yes(), requested + 11s), result::renewed);
     EXPECT_LT(validity(requested, 100s) - one.held.valid_until(), 1ms);
-    EXPECT_EQ(one.it.due(), one.held.valid_until() + detail::drift_allowance(30s) - 20s);
+    EXPECT_EQ(one.it.due(), requested + 10s + 89898ms - 20s - 598980us) << "less 1 % of the time beyond the ttl";
     EXPECT_EQ(one.send(one.it.due()), "30000");
 }
 

@@ -2,6 +2,7 @@
 #include "distlock/engine/renewal_batch.hpp"
 
 #include "engine/scheduled_lease.hpp"
+#include "engine/trusted_pipeline.hpp"
 #include "engine/vocabulary.hpp"
 
 #include <cstdint>
@@ -85,12 +86,7 @@ TEST_F(RenewalBatchPipelined, still_gives_the_whole_time_after_a_quick_refusal) 
     EXPECT_EQ(redis.calls().back().deadline, begun + 1s);
 }
 
-struct pipeline_to_a_cluster : scripted_pipeline {
-    void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
-        send(argv, deadline, ec);
-    }
-};
-using RenewalBatchToCluster = batch_test<pipeline_to_a_cluster>;
+using RenewalBatchToCluster = batch_test<trusted_pipeline>;
 
 TEST_F(RenewalBatchToCluster, keeps_half_of_the_time_for_the_replies) {
     make_needless(b);

@@ -812,7 +812,7 @@ TEST(QuestionChain, unlinks_its_questions_when_it_is_overwritten_or_destroyed) {
     EXPECT_EQ(second.use_count(), 1);
 }
 
-TEST(ChainOfQuestions, counts_those_that_it_takes_over_from_another) {
+TEST(QuestionChain, counts_those_that_it_takes_over_from_another) {
     chain<question<set_clock>> some;
     chain<question<set_clock>> others;
     for (auto* const to : {&some, &others, &others, &others}) {
