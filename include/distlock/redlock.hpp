@@ -26,7 +26,7 @@ namespace distlock {
 /// there is no quorum, the votes are taken back on every master that was asked. With `fenced`, acquiring the lock takes
 /// a second round trip, which writes the fencing number to a quorum. To renew it, use a `watchdog<quorum<Conn>>`.
 ///
-/// A master that has lost its data must stay offline for longer than the longest ttl, or two may own the lock. guarantees.md explains why.
+/// A master that has lost its data must stay offline for longer than the longest ttl, or two may own the lock. topologies.md explains why.
 ///
 /// Its members do what redis_lock's do, and are documented there. There is no eval_if_held(): a script cannot run atomically
 /// across masters. If masters refuse a release or an extension, the error may be errc::unknown_outcome instead of errc::refused, because
