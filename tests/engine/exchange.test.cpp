@@ -197,7 +197,6 @@ struct careless_transport {
         return answer;
     }
     reply execute(argv, time_point until, std::error_code& ec) { return receive(until, ec); }
-    reply await(argv, time_point until, std::error_code& ec) { return receive(until, ec); }
     reply await(argv, time_point until, const std::stop_token&, std::error_code& ec) { return receive(until, ec); }
     void send(argv, time_point, std::error_code&) {}
     void entrust(argv, time_point, std::error_code&) {}
@@ -220,11 +219,9 @@ protected:
     careless_transport conn;
     detail::exchange<careless_transport> way{conn};
     protocol::command command;
-    const std::map<std::string, std::function<void()>> reads{
-        {"call", [this] { way.call(command, {}, ec); }},
-        {"await", [this] { way.await(command, {}, ec); }},
-        {"await with a stop token", [this] { way.await(command, {}, {}, ec); }},
-        {"collect", [this] { way.collect(command, 1, {}, ec); }}};
+    const std::map<std::string, std::function<void()>> reads{{"call", [this] { way.call(command, {}, ec); }},
+                                                             {"await", [this] { way.await(command, {}, {}, ec); }},
+                                                             {"collect", [this] { way.collect(command, 1, {}, ec); }}};
 };
 
 TEST_F(CarelessExchange, an_earlier_error_is_cleared_even_if_the_transport_does_not_clear_it) {

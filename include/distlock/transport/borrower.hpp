@@ -343,13 +343,7 @@ public:
     /// See exchange.
     std::uint64_t next_stream() { return common().next_stream({}); }
     /// True if the next command has to wait for a new connection.
-    bool has_to_connect() {
-        if (is_open()) {
-            return false;
-        }
-        common().catch_up();
-        return !is_open();
-    }
+    bool has_to_connect() { return common().has_to_connect(); }
     bool is_open() { return common().is_open(); }
 
 private:

@@ -103,6 +103,8 @@ struct question {
             stream = over;
         }
     }
+    /// False while the reply to an ASKING in front of it is still to come.
+    bool is_answered_next() const noexcept { return heard + 1 == replies; }
     /// Takes the next reply. Returns true if it was the last one, which is the one that counts.
     bool hear(reply got) noexcept {
         coming = std::move(got);

@@ -119,7 +119,7 @@ public:
             return false;
         }
         auto& oldest = *asked_.first();
-        const bool is_last = &oldest == asked_.last() && oldest.heard + 1 == oldest.replies;
+        const bool is_last = &oldest == asked_.last() && oldest.is_answered_next();
         if (is_last && !is_last_octet) {
             return false;
         }
