@@ -127,6 +127,17 @@ TEST_F(Borrower, a_release_without_a_connection_says_why_there_is_none) {
     EXPECT_EQ(lock.last_error(), "refused");
 }
 
+TEST_F(Borrower, a_release_that_is_only_late_does_not_name_an_earlier_failure_to_connect) {
+    there.connecting = stream::progress::failed;
+    lock.execute(ping, in(5s), ec);
+    there.connecting = stream::progress::connected;
+    lock.execute(ping, in(5s), ec);
+    answer_only_logins();
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "k"}, {}, ec);
+    lock.receive(in(100ms), ec);
+    EXPECT_EQ(lock.last_error(), "no reply in time");
+}
+
 // Otherwise each short try would leave an undo, for as long as the server refuses writes.
 TEST_F(Borrower, a_refused_undo_is_repeated_unless_its_attempt_was_refused_too) {
     const auto is_repeated_after = [&](const std::string& late_answer) {
@@ -579,6 +590,7 @@ TEST_F(BorrowerReplicas, only_count_on_the_stream_of_the_change) {
     confirm();
     EXPECT_EQ(count, reply::integer(2));
     EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(lock.last_error(), "the connection broke between the two commands");
 }
 
 TEST_F(BorrowerReplicas, one_dead_extra_connection_condemns_the_idle_ones) {
@@ -859,6 +871,21 @@ TEST_F(Borrower, says_why_it_is_not_ready) {
     EXPECT_EQ(lock.last_error(), "nobody is there");
 }
 
+TEST_F(Borrower, says_why_it_rests_even_if_another_lock_was_refused) {
+    there.answer = [](const argv&) { return "-WRONGPASS no\r\n"; };
+    const auto server = std::make_shared<server_access<one_thread_clock>>(
+        session{{.password = "old"}, {}, std::make_shared<fake_source>(there)});
+    transport refused{server};
+    transport other{server};
+    EXPECT_FALSE(other.rests());
+    for (int i = 0; i < 2; ++i) {
+        waiting_clock::time += 500ms;
+        refused.execute(ping, in(1s), ec);
+    }
+    EXPECT_TRUE(other.rests());
+    EXPECT_EQ(other.last_error(), "WRONGPASS no");
+}
+
 TEST_F(Borrower, waits_5_ms_for_any_server_but_1_ms_if_it_can_only_watch_some) {
     transport other{std::make_shared<server_access<one_thread_clock>>(access->to)};
     EXPECT_EQ(wait_any({}), 0ms);
@@ -896,6 +923,41 @@ TEST_F(Borrower, reports_each_move_of_the_master_once) {
     moving.drop();
     moving.execute(ping, in(1s), ec);
     EXPECT_EQ(moving.failovers(), 1U) << "it is the same master";
+}
+
+// The sentinel that names it may be cut off together with it.
+TEST_F(Borrower, another_sentinel_is_asked_once_the_master_is_in_doubt) {
+    bool asks_another = false;
+    auto to = through_sentinels()->to;
+    to.find_by(
+        [&](bool was_wrong, auto, std::string&, bool&) {
+            asks_another = was_wrong;
+            return std::optional{master};
+        },
+        "mymaster");
+    transport moving{std::make_shared<server_access<one_thread_clock>>(std::move(to))};
+    moving.execute(ping, in(1s), ec);
+    for (const bool doubts : {false, true, false}) {
+        if (doubts) {
+            moving.doubt_master();
+        }
+        waiting_clock::time += 1s;
+        moving.execute(ping, in(1s), ec);
+        EXPECT_EQ(asks_another, doubts);
+    }
+}
+
+TEST_F(Borrower, an_idle_connection_whose_last_reply_is_unread_need_not_connect) {
+    lock.execute(ping, in(1s), ec);
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "k"}, {}, ec);
+    waiting_clock::time += 2s;
+    EXPECT_FALSE(lock.is_open());
+    EXPECT_FALSE(lock.has_to_connect());
+
+    answer_only_logins();
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "k"}, {}, ec);
+    waiting_clock::time += 2s;
+    EXPECT_TRUE(lock.has_to_connect()) << "this one is silent";
 }
 
 TEST_F(Borrower, the_first_master_is_no_failover) {
