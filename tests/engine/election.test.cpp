@@ -317,9 +317,37 @@ TEST_F(Election, forgets_a_slow_answer_with_the_next_grant) {
 }
 
 TEST_F(Election, still_rises_in_rank_after_it_was_paused_during_a_grant) {
-    masters.plan = {busy, granted.after(6s), {reply::integer(0)}, done, granted, done};
+    masters.plan = {busy, granted.after(6s), {reply::integer(0)}, done, busy, granted, done};
     lock.lock();
     EXPECT_EQ(masters.ranks.back(), 4096);
+}
+
+// If it dies as a waiter, the lock is idle for as long as the masters keep its place.
+TEST_F(Election, one_slow_grant_does_not_make_the_masters_keep_its_place_for_over_a_second) {
+    masters.plan = {numbered.after(5s), done};
+    fenced.lock();
+    fenced.unlock();
+    masters.plan.assign(8, busy);
+    masters.plan.insert(masters.plan.end(), {numbered, done});
+    fenced.lock();
+    EXPECT_TRUE(masters.log.at(masters.log.size() - 2).ends_with(" for 1000"))
+        << masters.log.at(masters.log.size() - 2);
+}
+
+TEST_F(Election, slow_grants_in_a_row_make_its_votes_last_longer) {
+    const round too_late{reply::integer(0)};
+    masters.plan = {busy, granted.after(2s), too_late, done, granted.after(2s), too_late,
+                    done, granted.after(2s), done};
+    lock.lock();
+    EXPECT_TRUE(masters.log.at(masters.log.size() - 2).starts_with("acquire for 2200,"))
+        << masters.log.at(masters.log.size() - 2);
+}
+
+TEST_F(Election, a_single_try_whose_short_votes_have_run_out_asks_once_more_for_the_whole_ttl) {
+    masters.plan = {busy, granted.after(300ms), {reply::integer(0)}, done, granted.after(300ms)};
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_TRUE(lock.try_lock(ec)) << lock.last_error();
+    EXPECT_TRUE(masters.log.back().starts_with("acquire for 30000,")) << masters.log.back();
 }
 
 TEST_F(Election, takes_no_place_if_it_pauses_for_over_a_second) {

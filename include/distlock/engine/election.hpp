@@ -42,9 +42,17 @@ public:
     using base::base;
 
 private:
+    // Between two questions of a waiter, if the masters are to keep its place.
+    static constexpr milliseconds longest_pause{800};
+
     outcome attempt(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) override {
         is_deciding_ = false;
         auto met = vote(pace, stop, ec);
+        // Short votes have run out before their confirmation, because the masters have become slower. Waiters ask again anyway.
+        if (ec == errc::lease_too_short && !is_cut_off_ && !pace.waits() && std::exchange(was_busy_, false) &&
+            give_back(pace)) {
+            met = vote(pace, stop, ec);
+        }
         // Clients that ask for a free lock at the same time may each get a part of the votes. Then all of them ask again, as waiters, so that one of
         // them gets it.
         constexpr int most = 3; // if a master is silent, once may not be enough
@@ -137,7 +145,6 @@ private:
         asked_at_ = now;
         // Long enough for the next question, or the confirmation. The others lose this time if we die, or if our retry policy makes a long pause.
         // So only slow answers take it beyond a second, and step by step: a single one may only mean that this process was paused.
-        constexpr milliseconds longest_pause{800};
         const auto two_answers = std::min(2 * answer, this->options_.ttl);
         const auto gap = std::clamp(since_last, two_answers, longest_pause + 2 * two_answers);
         moment_ = std::min(gap, std::max(longest_pause, 2 * moment_)) + milliseconds{200};
@@ -164,7 +171,9 @@ private:
         if (!this->protocol_.fenced() && !has_rivals()) {
             return outcome::granted;
         }
-        slowest_answer_ = std::max(slowest_answer_, latest_grant_);
+        // One slow grant may only mean that this process was paused. If it dies later, the others must not wait for twice that pause.
+        const auto believed = std::max<lease_clock::duration>(2 * slowest_answer_, longest_pause / 2);
+        slowest_answer_ = std::max(slowest_answer_, std::min(latest_grant_, believed));
         // The grant may have taken nearly all the time.
         deadline = std::max(deadline, now + std::max(2 * latest_grant_, shortest_exchange));
         protocol::command command;
