@@ -13,11 +13,14 @@ namespace distlock {
 /// Is notified of what happens to a lock, for logs and metrics. Derive from it, override what you need, and put its address into
 /// lock_options::observe. It must outlive the locks that name it, and for an asio_lock the io_context.
 ///
-/// Members are called on the thread that uses the lock; `renewed`, `endangered` and `lost` also on the watchdog's thread. No internal
-/// lock is held during a call. Exceptions are ignored. Do not destroy the lock from here. (exit() does that to a static lock.) Nor lock a
+/// Members are called on the thread that uses the lock; `renewed`, `endangered` and `lost` also on the watchdog's thread.
+/// Exceptions are ignored. Do not destroy the lock from here. (exit() does that to a static lock.) Nor lock a
 /// process_lock or recursive_lock that wraps it: that hold would never be released.
 ///
-/// A lock's destructor waits for a call that is running. So a call must not wait for anything that a thread holds while it destroys the lock.
+/// Two rules avoid deadlocks:
+/// - A member may use the lock, but not while it holds a mutex that other members take. unlock(), extend(), last_error() and the like wait
+///   for the owner's call on the lock, and that call may be waiting for the mutex in another member.
+/// - A lock's destructor waits for a member that is running. So a member must not wait for anything that a thread holds while it destroys the lock.
 class observer {
 public:
     /// The unit of all times here.
