@@ -178,6 +178,17 @@ TEST_F(RefusedReader, is_released_when_it_writes_even_with_a_min_hold) {
     EXPECT_TRUE(reader.try_lock_for(5s));
 }
 
+TEST_F(RefusedReader, is_still_released_if_the_server_refuses_its_first_try_as_a_writer_too) {
+    read_write_lock reader{own, "k", {.ttl = 1h}};
+    reader.lock_shared();
+    ask({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    reader.unlock_shared();
+    std::error_code ec;
+    EXPECT_FALSE(reader.try_lock(ec));
+    ask({"CONFIG", "SET", "min-replicas-to-write", "0"});
+    EXPECT_TRUE(reader.try_lock_for(5s));
+}
+
 TEST_F(RefusedReader, takes_its_time_off_the_key_when_it_is_released_as_a_writer) {
     read_write_lock other{redis, "k", ten_seconds};
     other.lock_shared();
@@ -186,6 +197,40 @@ TEST_F(RefusedReader, takes_its_time_off_the_key_when_it_is_released_as_a_writer
     EXPECT_FALSE(reader.try_lock());
     EXPECT_EQ(number({"ZCARD", "k"}), 1);
     EXPECT_LE(number({"PTTL", "k"}), 10'000);
+}
+
+// A waiter that is told to ask at once, and finds the lock busy, concludes that it was too slow.
+TEST_F(ReadWriteLock, a_waiter_that_is_not_given_the_lock_is_not_told_to_ask_at_once) {
+    const std::string waiter(32, 'a');
+    const auto bell = "k:distlock.waiting{k}." + waiter;
+    read_write_lock reader{redis, "k", {.ttl = 1min, .min_hold = 1min}};
+    reader.lock_shared();
+    ask({"ZADD", "k:distlock.waiting{k}", "1", waiter});
+    ask({"HSET", "k:distlock.asked{k}", waiter, "99999999999999 1 50"});
+    const auto pause_after =
+        [&](const std::vector<std::string>& release) { // in one step, because the bell soon expires
+            ask({"MULTI"});
+            ask(release);
+            ask({"LPOP", bell});
+            return ask({"EXEC"}).elements().at(1).text();
+        };
+    EXPECT_EQ(pause_after({"EVAL", std::string{protocol::queued::hand_over_script.text}, "1", "k",
+                           "a writer that gives up", "k:distlock.waiting{k}", "k:distlock.asked{k}"}),
+              "1");
+    EXPECT_EQ(pause_after({"EVAL", std::string{protocol::line_script.text}, "1", "k", "release",
+                           std::string{reader.token()}, "60000", "k:distlock.waiting{k}", "k:distlock.asked{k}"}),
+              "1");
+}
+
+// To search such a member for a token would keep the server busy for longer than the command's time-out.
+TEST_F(ReadWriteLock, is_refused_on_another_programs_sorted_set_however_large_its_members_are) {
+    ask({"EVAL", "return redis.call('zadd', 'k', 1, ('a'):rep(8000000))", "0"});
+    read_write_lock reader{redis, "k", ten_seconds};
+    std::error_code ec;
+    EXPECT_FALSE(reader.try_lock_shared(ec));
+    EXPECT_EQ(ec, errc::refused);
+    inspect(redis, "k", ec);
+    EXPECT_EQ(ec, errc::refused);
 }
 
 TEST_F(ReadWriteLock, who_has_left_with_a_min_hold_is_not_taken_for_a_holder) {

@@ -25,7 +25,7 @@ struct holder {
     static constexpr script ask_script{R"(local held = redis.pcall('get', KEYS[1])
 if type(held) == 'table' then
   local first = redis.pcall('zrange', KEYS[1], 0, 0, 'withscores')
-  local one = (first[1] or ''):gsub('^released%.', '') .. '|'
+  local one = (first[1] or ''):sub(1, 50):gsub('^released%.', '') .. '|'
   if one:find(('%x'):rep(32) .. '|') ~= 1 or redis.call('pttl', KEYS[1]) < 0 then return held end
   if tonumber(first[2]) < (redis.pcall('time')[1] or 0) * 500 then return held end
   held = 'released'
@@ -38,7 +38,7 @@ if type(held) == 'table' then
   end
 end
 return {held and string.sub(held, 1, 512), redis.call('pttl', KEYS[1])})",
-                                       "0adb6ca58c8b0b566815a330546edff3a612a5d4"};
+                                       "0ea532d6613a86a092d38014a8583e32e51e8fff"};
 
     static void ask(command& out, std::string_view key) { out.call(ask_script, {key}); }
 

@@ -48,7 +48,7 @@ local function look_at(i)
     -- GET. A release goes on, because it may have more locks to free. But the holder of a single lock has to hear if ZRANGE is forbidden.
     local first = pcall_('zrange', lock, 0, 0, 'withscores')
     if op ~= 'ask' and #KEYS == step and first.err and not first.err:find('WRONGTYPE') then call('zrange', lock, 0, 0) end
-    local one = (first[1] or ''):gsub('^released%.', '') .. '|'
+    local one = (first[1] or ''):sub(1, 50):gsub('^released%.', '') .. '|'
     if one:find(any_token .. '|') ~= 1 or tonumber(first[2]) < now / 2 or call('pttl', lock) < 0 then
       return op == 'release' and held.err:find('WRONGTYPE') or call('get', lock)
     end
@@ -151,7 +151,7 @@ if op == 'release' then
       if not is_kept then return admit() end
       local who = waiter(0)
       -- A waiter does not listen during such a pause, and another holder may leave earlier.
-      if who then ring(who, single and math.min(keep + 1, 1000) or 0) end
+      if who then ring(who, single and math.min(keep + 1, 1000) or 1) end
     end)
   end
   return answer
@@ -308,6 +308,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "d8223a2176d2f19ae321a1f157bcae4353de28a6"};
+inline constexpr script line_script{line_text.text(), "4db6a62e4bc082c8c5453ae9afaeed20540288ba"};
 
 } // namespace distlock::protocol

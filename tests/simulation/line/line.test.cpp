@@ -240,7 +240,7 @@ TEST_F(Line, the_first_waiter_keeps_listening_while_min_hold_keeps_one_of_severa
     ask_for_permit(std::string(32, 'c'));
     ask_for_permit(me);
     run_line("release", other, "150");
-    EXPECT_EQ(simulated_.run({"BLPOP", "k:distlock.waiting{k}." + me, "1"}).elements().at(1).text(), "0");
+    EXPECT_EQ(simulated_.run({"BLPOP", "k:distlock.waiting{k}." + me, "1"}).elements().at(1).text(), "1");
     // An idle server would end a longer wait up to 100 ms late, so the waiter sleeps the last part itself, in steps.
     EXPECT_EQ(ask_for_permit(me), 50);
     EXPECT_EQ(ask_for_permit(std::string(32, 'd')), 151) << "it is not the first";
@@ -310,7 +310,7 @@ TEST_F(Line, notices_planted_mistakes) {
                      "try('zrem', line, me)\ntry('hdel', asked, me, try('exists', line) ~= 1 and 'seen' or me)", ""},
              mistake{"the lock is handed to the dead", "alive and tonumber(alive) >", "0 <"},
              mistake{"who gives up beside readers calls nobody", "if answer == -1 then", "if held then"},
-             mistake{"the next client is not woken", "call('rpush', line .. '.' .. who, 0)", ""},
+             mistake{"the next client is not woken", "call('rpush', line .. '.' .. who, shared and 1 or 0)", ""},
              mistake{"its bell stays for ever", "call('pexpire', line .. '.' .. who, 1000)", ""},
              mistake{"the next client is woken, and the lock free", "return call('set', lock, who, 'PX', responds)",
                      "return"},

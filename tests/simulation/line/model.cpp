@@ -157,7 +157,7 @@ int line_model::release(const std::string& token, std::int64_t min_hold) {
     } else {
         take(alone_ ? "released" : "released." + token, alone_ ? 1 : 2, keep);
         if (!line_.empty()) {
-            ring(line_.front().token, alone_ ? std::min<std::int64_t>(keep + 1, 1000) : 0);
+            ring(line_.front().token, alone_ ? std::min<std::int64_t>(keep + 1, 1000) : 1);
         }
     }
     return found;
@@ -185,7 +185,7 @@ int line_model::release_exclusive(const std::string& token, std::int64_t min_hol
         return found;
     }
     const auto first = line_.front();
-    ring(first.token, 0);
+    ring(first.token, is_shared ? 1 : 0);
     if (!is_shared) {
         line_.erase(line_.begin());
         is_overtaken_ = false;
