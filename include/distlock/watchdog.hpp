@@ -133,7 +133,7 @@ private:
             , renewal_{lease} {}
         ~registration() override {
             try {
-                remove(true);
+                remove(detail::removal::destruction);
             } catch (...) { // thrown in a simulated thread that is killed while it waits
             }
         }
@@ -142,7 +142,8 @@ private:
             renewal_.lease.begin();
             with_.core_of_this_process().rounds.add(renewal_);
         }
-        void stop() override { remove(false); }
+        void stop() override { remove(detail::removal::release); }
+        void pause() override { remove(detail::removal::pause); }
         void look_after_undo() override {
             if constexpr (detail::exchange<Conn>::settles_releases) {
                 with_.core_of_this_process().rounds.look_after_undo(renewal_.lease);
@@ -150,11 +151,11 @@ private:
         }
 
     private:
-        void remove(bool forgets) {
+        void remove(detail::removal why) {
             auto* const mine = with_.core_.load();
             // An inherited registration has its place in the parent's queue, even if the child has a queue of its own by now.
             if (process_.is_current() && mine->process.is_current()) {
-                mine->rounds.remove(renewal_, !mine->thread.is_current(), forgets);
+                mine->rounds.remove(renewal_, !mine->thread.is_current(), why);
             }
         }
 

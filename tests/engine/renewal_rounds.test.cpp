@@ -25,6 +25,7 @@ namespace distlock::test::of_renewal_rounds {
 namespace {
 
 using namespace std::chrono_literals;
+using detail::removal;
 using std::chrono::milliseconds;
 using time_point = lease_clock::time_point;
 using strings = std::vector<std::string>;
@@ -116,8 +117,8 @@ struct rounds_over {
         rounds.add(made);
         return made;
     }
-    void remove(scheduled_renewal& one) { rounds.remove(one, true, false); }
-    void forget(scheduled_renewal& one) { rounds.remove(one, true, true); }
+    void remove(scheduled_renewal& one) { rounds.remove(one, true, removal::release); }
+    void forget(scheduled_renewal& one) { rounds.remove(one, true, removal::destruction); }
 
     Server server;
     timed_observer owner;
@@ -454,6 +455,21 @@ TEST(RenewalRoundsRemoval, waits_for_a_renewal_for_50_ms_or_twice_as_long_as_the
     }
 }
 
+// A renewal that is given up would keep detach() from working, and limit what extend() can promise.
+TEST(RenewalRoundsRemoval, a_pause_waits_for_a_renewal_for_a_second_but_leaves_the_owner_half_of_its_lease) {
+    struct row {
+        milliseconds ttl, answer, waits;
+    };
+    for (const auto& each : {row{30s, 300ms, 300ms}, row{30s, hangs, 1s}, row{1500ms, hangs, 491ms}}) {
+        rounds_over<one_timed_server> dog;
+        dog.server.delays["a"] = each.answer;
+        auto& a = dog.add("a", {.ttl = each.ttl});
+        run_until(each.ttl / 3);
+        dog.rounds.remove(a, true, removal::pause);
+        EXPECT_EQ(elapsed_ms(), (each.ttl / 3 + each.waits).count());
+    }
+}
+
 TEST_F(RenewalRounds, a_removal_does_not_wait_for_a_whole_batch_that_is_renewed_in_turn) {
     server.hears_stops = false;
     server.delays["a"] = 40ms;
@@ -490,7 +506,7 @@ TEST_F(RenewalRounds, a_removal_that_does_not_wait_ends_the_renewals_too) {
     server.delays["a"] = 30ms;
     auto& a = add("a");
     run_until(10s);
-    rounds.remove(a, false, false);
+    rounds.remove(a, false, removal::release);
     EXPECT_EQ(elapsed_ms(), 10'000);
     run_until(1min);
     EXPECT_EQ(server.renewals, strings{"a at 10000"});
@@ -561,9 +577,9 @@ TEST(RenewalRoundsRemoval, of_the_last_lease_wakes_an_event_loop_so_that_it_can_
     rounds.add(a.renewal);
     rounds.add(b.renewal);
     const int before = lockstep_clock::notifications;
-    rounds.remove(a.renewal, true, true);
+    rounds.remove(a.renewal, true, removal::destruction);
     EXPECT_EQ(lockstep_clock::notifications, before);
-    rounds.remove(b.renewal, true, true);
+    rounds.remove(b.renewal, true, removal::destruction);
     EXPECT_EQ(lockstep_clock::notifications, before + 1);
 }
 

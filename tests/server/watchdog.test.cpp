@@ -581,6 +581,18 @@ TEST_F(Watchdog, a_renewal_that_it_has_given_up_does_not_prevent_a_hand_over_for
     EXPECT_NE(lock.detach(ec), "") << lock.last_error();
 }
 
+TEST_F(Watchdog, detach_waits_for_a_renewal_that_is_only_slow) {
+    fault_proxy proxy{server()};
+    watchdog_type far{proxy.url_unix()};
+    proxy.on(at_command::word("EVALSHA"), fault::delay_reply(200ms));
+    lock_type lock{redis, "k", {.ttl = 4s, .watchdog = &far}};
+    lock.lock();
+    ASSERT_TRUE(lock.extend()); // the server knows the script now
+    ASSERT_TRUE(eventually([&] { return proxy.traffic().count("EVALSHA") > 0; }));
+    std::error_code ec;
+    EXPECT_NE(lock.detach(ec), "") << lock.last_error();
+}
+
 // For the thread sanitizer.
 TEST_F(Watchdog, lets_an_observer_read_the_lock_while_the_owner_locks_again) {
     struct reader : observer {

@@ -48,7 +48,7 @@ public:
 
     /// As detach(), but nobody takes the lease over, so it does not matter what is unanswered.
     void leave_to_expire() {
-        const typename lease_type::renewal_pause unwatched{lease_};
+        lease_.stop_renewing();
         if (lease_.is_owned()) {
             hold_.end();
         }

@@ -41,6 +41,8 @@ public:
     /// Stops renewing it. Waits until a renewal in progress is finished, unless the renewer's own thread calls this. Does nothing if it
     /// was not started.
     virtual void stop() = 0;
+    /// The same for a lease that goes on. It is worth waiting longer for the answer to a renewal then.
+    virtual void pause() { stop(); }
     /// Called when the lock has left it to its connection to undo an attempt or extension without an answer. The renewer may see to it that this gets done.
     virtual void look_after_undo() {}
 

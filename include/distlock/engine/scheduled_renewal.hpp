@@ -5,10 +5,22 @@
 #include "distlock/engine/renewal.hpp"
 #include "distlock/engine/renewer.hpp"
 
+#include <cstdint>
 #include <map>
 #include <utility>
 
 namespace distlock {
+
+namespace detail {
+
+/// Why a lease leaves its watchdog. That decides how long its owner waits for what is in progress.
+enum class removal : std::uint8_t {
+    pause, ///< The lease goes on, and a renewal without an answer would limit it. So it waits for one for up to a second.
+    release,     ///< Waits for a renewal only for as long as answers usually take.
+    destruction, ///< The same, and also waits for a callback.
+};
+
+} // namespace detail
 
 /// A lock's renewal with its place in a watchdog's queue.
 struct scheduled_renewal {
