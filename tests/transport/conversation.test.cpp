@@ -350,6 +350,22 @@ TEST_F(Conversation, is_destroyed_only_after_a_backlog_that_the_server_is_workin
     EXPECT_EQ(answered, 25);
 }
 
+// A server drops the commands behind a blocked one together with their connection.
+TEST_F(Conversation, is_destroyed_only_after_a_command_that_may_block_if_a_release_is_behind_it) {
+    for (const bool has_release : {true, false}) {
+        start_over();
+        open();
+        there.delay = 400ms;
+        const auto blocking = std::make_shared<question<one_thread_clock>>();
+        blocking->write(std::array<std::string_view, 3>{"WAIT", "1", "500"}, 1s + 500ms);
+        with->ask(blocking, in(1s));
+        if (has_release) {
+            ask_to_release();
+        }
+        EXPECT_EQ(time_taken_by([&] { with.reset(); }), has_release ? 400ms : 100ms);
+    }
+}
+
 TEST_F(Conversation, repeats_a_refused_release_at_once_when_it_is_destroyed) {
     open();
     there.answer = [](const argv&) { return "-NOREPLICAS not now\r\n"; };
