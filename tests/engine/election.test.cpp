@@ -316,6 +316,15 @@ TEST_F(Election, forgets_a_slow_answer_with_the_next_grant) {
     EXPECT_EQ(masters.ranks, (std::vector{-1, 0, -1, 48}));
 }
 
+// Otherwise its rank would rise in steps that no short wait lasts for, and it would never get that grant.
+TEST_F(Election, forgets_a_slow_answer_while_it_keeps_finding_the_lock_busy) {
+    masters.plan = {busy.after(300ms)};
+    EXPECT_FALSE(lock.try_lock());
+    masters.plan.assign(21, busy);
+    EXPECT_FALSE(lock.try_lock_for(1s));
+    EXPECT_GE(std::ranges::max(masters.ranks), 512);
+}
+
 TEST_F(Election, still_rises_in_rank_after_it_was_paused_during_a_grant) {
     masters.plan = {busy, granted.after(6s), {reply::integer(0)}, done, busy, granted, done};
     lock.lock();
@@ -327,11 +336,13 @@ TEST_F(Election, one_slow_grant_does_not_make_the_masters_keep_its_place_for_ove
     masters.plan = {numbered.after(5s), done};
     fenced.lock();
     fenced.unlock();
-    masters.plan.assign(8, busy);
-    masters.plan.insert(masters.plan.end(), {numbered, done});
+    masters.plan = {busy, busy, busy, numbered, done};
+    masters.log.clear();
     fenced.lock();
-    EXPECT_TRUE(masters.log.at(masters.log.size() - 2).ends_with(" for 1000"))
-        << masters.log.at(masters.log.size() - 2);
+    masters.log.pop_back(); // the confirmation
+    for (const auto& question : masters.log) {
+        EXPECT_LE(std::stoi(question.substr(question.rfind(' '))), 1000) << question;
+    }
 }
 
 TEST_F(Election, slow_grants_in_a_row_make_its_votes_last_longer) {
@@ -341,6 +352,17 @@ TEST_F(Election, slow_grants_in_a_row_make_its_votes_last_longer) {
     lock.lock();
     EXPECT_TRUE(masters.log.at(masters.log.size() - 2).starts_with("acquire for 2200,"))
         << masters.log.at(masters.log.size() - 2);
+}
+
+TEST_F(Election, does_not_forget_a_slow_grant_while_the_masters_stay_slow) {
+    masters.plan = {numbered.after(2s), done};
+    fenced.lock();
+    fenced.unlock();
+    masters.plan.assign(5, busy.after(500ms));
+    masters.plan.insert(masters.plan.end(), {numbered, done});
+    fenced.lock();
+    const auto& last_question = masters.log.at(masters.log.size() - 2);
+    EXPECT_TRUE(last_question.starts_with("acquire for 1000,")) << last_question;
 }
 
 TEST_F(Election, a_single_try_whose_short_votes_have_run_out_asks_once_more_for_the_whole_ttl) {
@@ -458,7 +480,7 @@ TEST_F(Election, a_second_release_does_not_report_a_loss_if_the_connections_have
         masters.plan = {numbered, round{reply::integer(1)}, first, round{reply::integer(0)}};
         fenced.lock();
         fenced.release(ec);
-        EXPECT_TRUE(ec);
+        EXPECT_EQ(ec, first.error ? errc::unknown_outcome : errc::refused) << "the connections go on trying";
         EXPECT_EQ(fenced.release(ec), release_outcome::released);
     }
 }

@@ -77,8 +77,7 @@ private:
             give_back(pace);
         }
         was_busy_ = met == outcome::busy;
-        slowest_answer_ = std::max(slowest_answer_, pace.slowest_answer());
-        if (met == outcome::granted) { // otherwise one slow answer would keep our rank low for ever
+        if (met == outcome::granted) {
             slowest_answer_ = std::min(slowest_answer_, latest_grant_);
         }
         return met;
@@ -97,8 +96,11 @@ private:
         return met;
     }
 
-    /// A crowd that keeps asking slows down the masters and the waiter who is next. But split votes have to be decided soon.
     void note_busy(const reply& answer, pacing<Retry>& pace) override {
+        // A slow answer is forgotten bit by bit. Otherwise our rank would rise so seldom that a short wait never gets a turn.
+        const auto took = Clock::now() - asked_at_;
+        slowest_answer_ = std::clamp(took, slowest_answer_ * 7 / 8, std::max(slowest_answer_, pace.latest_answer()));
+        // A crowd that keeps asking slows down the masters and the waiter who is next. But split votes have to be decided soon.
         if (this->protocol_.is_kept_for_another(answer) && !this->server_.is_split()) {
             pace.stand_back();
         }
@@ -136,7 +138,7 @@ private:
         // The masters keep the lock for a waiter who is next, for a moment after each question. So ask as a waiter only if there surely is time for
         // another question.
         is_waiting_ = is_deciding_ || (!is_first && pace.still_waits(now + 2 * pace.latest_answer()));
-        const auto answer = std::chrono::ceil<milliseconds>(std::max(pace.slowest_answer(), slowest_answer_));
+        const auto answer = std::chrono::ceil<milliseconds>(std::max(pace.latest_answer(), slowest_answer_));
         const auto since_last = std::chrono::ceil<milliseconds>(is_first ? lease_clock::duration{0} : now - asked_at_);
         // A call right after one that gave up continues that wait, so that a loop of short waits rises in rank too.
         if (is_first && now - asked_at_ > moment_) {
