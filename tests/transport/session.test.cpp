@@ -50,9 +50,18 @@ protected:
     std::string why;
 };
 
-TEST_F(Session, asks_for_its_rights_again_if_the_server_was_loading) {
+TEST_F(Session, knows_that_it_could_not_release_a_lock_at_a_server_without_lua) {
     session to{{}, {}, std::make_shared<test::fake_source>(there)};
-    for (const auto& rights : {reply::error("LOADING Redis is loading the dataset in memory"), reply::integer(1)}) {
+    login(to);
+    hear(to, self);
+    hear(to, reply::error("ERR Could not find scripting engine 'lua'"));
+    EXPECT_EQ(to.no_scripts(), "ERR Could not find scripting engine 'lua'");
+}
+
+TEST_F(Session, asks_for_its_rights_again_if_the_server_was_loading_or_had_no_master) {
+    session to{{}, {}, std::make_shared<test::fake_source>(there)};
+    for (const auto& rights : {reply::error("LOADING Redis is loading the dataset in memory"),
+                               reply::error("MASTERDOWN Link with MASTER is down"), reply::integer(1)}) {
         ASSERT_EQ(login(to).back().front(), "EVAL");
         hear(to, self);
         EXPECT_FALSE(hear(to, rights));
