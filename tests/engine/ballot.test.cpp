@@ -467,6 +467,19 @@ TEST_F(Ballot, on_a_release_waits_for_a_connection_without_which_no_majority_is_
     EXPECT_EQ(time_if(busy, done, not_ours), patience + 5ms) << "it only undoes an attempt";
 }
 
+// Its key would stay, and the failure of one other master would then keep everybody out.
+TEST_F(Ballot, on_a_release_waits_for_a_far_master_that_has_only_closed_its_idle_connection) {
+    std::array<entrusting_master, 3> all;
+    detail::ballot<entrusting_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, waiting(patience)};
+    all[0].answers(ok).answers(done);
+    all[1].answers(ok).answers(done);
+    over.ask(acquire, manual_clock::now() + 10s, ec);
+    all[2].has_closed = true;
+    all[2].connects_in(450ms);
+    over.ask(release, manual_clock::now() + 10s, ec);
+    EXPECT_EQ(manual_clock::elapsed(), 450ms);
+}
+
 TEST_F(Ballot, on_a_release_waits_for_connections_to_masters_that_may_hold_the_lock) {
     two_answer(ok);
     time_for(acquire);

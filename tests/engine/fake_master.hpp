@@ -37,6 +37,7 @@ public:
     }
     void connects_in(duration time) { connected_at_ = manual_clock::now() + time; }
 
+    bool expects_to_reconnect() const { return has_closed; }
     bool rests() const { return is_resting; }
     bool may_move() const noexcept { return has_sentinels; }
     bool has_moved(time_point /*until*/) {
@@ -89,6 +90,7 @@ public:
 
     bool is_down = false;
     bool is_resting = false;
+    bool has_closed = false; ///< its last connection
     bool has_sentinels = false;
     int looks = 0; ///< for the next master
     std::uint64_t successors = 0;

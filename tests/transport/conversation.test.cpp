@@ -350,6 +350,33 @@ TEST_F(Conversation, is_destroyed_only_after_a_backlog_that_the_server_is_workin
     EXPECT_EQ(answered, 25);
 }
 
+TEST_F(Conversation, a_release_has_its_time_to_connect_after_a_failure_that_nobody_has_waited_for) {
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(with->ready(in(100ms)), readiness::later);
+    waiting_clock::time += 700ms;
+    there.connecting = stream::progress::failed;
+    const auto release = ask_to_release();
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*release, bell, in(500ms)); }), 500ms);
+}
+
+TEST_F(Conversation, expects_to_reconnect_only_if_the_server_has_closed_the_last_connection) {
+    for (const bool closes : {true, false}) {
+        start_over();
+        open();
+        EXPECT_FALSE(with->expects_to_reconnect());
+        there.is_silent = true;
+        there.is_closing = closes;
+        wait(ask({"PING"}));
+        there.is_closing = false;
+        with->ready({});
+        EXPECT_EQ(with->expects_to_reconnect(), closes);
+        there.is_down = true;
+        wait(ask({"PING"}));
+        EXPECT_FALSE(with->expects_to_reconnect()) << "connecting has failed since";
+    }
+}
+
 // A server drops the commands behind a blocked one together with their connection.
 TEST_F(Conversation, is_destroyed_only_after_a_command_that_may_block_if_a_release_is_behind_it) {
     for (const bool has_release : {true, false}) {

@@ -67,7 +67,7 @@ public:
         while (!go_on()) {
             wait();
         }
-        if (!is_undo && may_have_left_a_deciding_key()) {
+        if (!is_undo && has_missed_a_key()) {
             finish_connecting(begun_, deadline); // a new connection repeats the release
         }
         return result(ec);
@@ -282,13 +282,14 @@ private:
         return one.is_connecting() && !has_nothing_to_release ? std::min(longest, begun_ + rest) : time_point{};
     }
 
-    /// True if a release counts as done, but has missed a master that we have no connection to, and has freed no majority. Our key there and
-    /// another old one could keep everybody out.
-    bool may_have_left_a_deciding_key() const noexcept {
+    /// True if a release counts as done, but has missed a master that is worth waiting for. One that will be back soon always is. Any other only
+    /// is if the release has freed no majority, because then our key there and another old one could keep everybody out.
+    bool has_missed_a_key() {
         const auto freed = votes_.count(vote::state::yes);
         return can_hand_over && protocol::redlock::gives_back(*command_) && !ec_ && freed > 0 &&
-               freed < votes_.needed() &&
-               std::ranges::any_of(masters_, [](const auto& each) { return each.may_hold() && !each.is_asked(); });
+               std::ranges::any_of(masters_, [&](auto& each) {
+                   return each.may_hold() && !each.is_asked() && (freed < votes_.needed() || each.will_be_back());
+               });
     }
 
     bool is_extended() const noexcept {

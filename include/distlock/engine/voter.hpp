@@ -62,6 +62,15 @@ public:
         }
     }
 
+    /// True if it is probably well, and has only closed its connection.
+    bool will_be_back() {
+        if constexpr (requires { conn_.expects_to_reconnect(); }) {
+            return conn_.expects_to_reconnect();
+        } else {
+            return false;
+        }
+    }
+
     /// Whether sentinels may replace it.
     bool may_move() const noexcept { return detail::may_move(conn_); }
     /// Asks the sentinels until `until`. Returns true, once, when we are connected to its successor.

@@ -279,6 +279,8 @@ public:
     bool has_failed() { return common().has_failed(); }
     /// See conversation.
     bool is_unresponsive() { return common().is_unresponsive(); }
+    /// See conversation.
+    bool expects_to_reconnect() { return common().expects_to_reconnect(); }
     /// When the latest reply has arrived, for whichever lock.
     time_point heard_at() { return common().heard_at(); }
     /// See conversation.
