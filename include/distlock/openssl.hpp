@@ -31,6 +31,9 @@ namespace distlock {
 /// when this is assigned to the option; copies of the options share the result. Only `ca_directory` is read during handshakes, so it must keep its
 /// full path. If that has a colon or is closed to the user, a relative one is used as it is, and the program must not change its directory.
 ///
+/// Any call that talks to the server, unlock() included, empties the thread's OpenSSL error queue, because SSL_get_error(3) needs that. If you use
+/// OpenSSL yourself, read its errors before a lock goes out of scope.
+///
 /// This keeps OpenSSL from cleaning up at exit(), unless the program has used OpenSSL before. If yours does, begin it with
 /// `OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr)`, or destroy all locks and watchdogs before it exits. Otherwise a watchdog that is connecting
 /// during exit() can crash, and a global lock cannot connect for its release.
