@@ -62,7 +62,7 @@ struct pass_options {
 /// max_hold counts for all threads that pass one lease on, so keep pass_options::longest_run far below it. When it is over,
 /// other processes get the lock, but the threads that share this object still wait until its owner unlocks it.
 ///
-/// Any thread may call any member. The thread that locked the lock owns it: only that thread can unlock it, and it must do so before it
+/// All threads may use it at the same time. The thread that locked the lock owns it: only that thread can unlock it, and it must do so before it
 /// ends, as with a std::mutex. Use the wrapped lock only through this object; the same goes for its connection, unless all threads can
 /// share that, as they can share a pool. A forked child must make a new process_lock. Do not wrap one process_lock in another.
 ///
