@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: MIT
 #include "distlock/process_lock.hpp"
 #include "distlock/recursive_lock.hpp"
-#include "distlock/redis_lock.hpp"
 
 #include "support/counting_clock.hpp"
 #include "support/eventually.hpp"
@@ -14,11 +13,9 @@
 #include <cstddef>
 #include <functional>
 #include <mutex>
-#include <span>
 #include <stdexcept>
 #include <stop_token>
 #include <string>
-#include <string_view>
 #include <system_error>
 #include <thread>
 #include <type_traits>
@@ -402,30 +399,6 @@ TEST_F(ProcessLock, its_owner_cannot_lock_it_again_unless_the_lease_is_lost) {
     it.unlock();
     EXPECT_TRUE(it.try_lock());
     it.unlock();
-}
-
-TEST(ProcessLockAfterALoss, keeps_its_deadline_although_the_old_lease_cannot_be_released) {
-    struct hanging_server {
-        reply execute(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
-            if (argv.front() == "SET") {
-                return reply::status("OK");
-            }
-            manual_clock::sleep_until(deadline, {});
-            ec = errc::unreachable;
-            return {};
-        }
-    } redis;
-    struct test_clock : lease_clock {
-        static time_point now() { return manual_clock::now(); }
-    };
-    manual_clock::reset();
-    redis_lock<hanging_server, retry::backoff, manual_clock> lock{redis, "k", {.ttl = 1s}};
-    process_lock<decltype(lock), test_clock> shared{lock};
-    shared.lock();
-    manual_clock::advance(2s);
-    std::error_code ec;
-    EXPECT_FALSE(shared.try_lock_for(100ms, ec));
-    EXPECT_LE(manual_clock::elapsed(), 2300ms);
 }
 
 TEST_F(ProcessLock, lets_one_in_at_a_time_whatever_the_threads_do) {

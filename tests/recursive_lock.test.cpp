@@ -2,17 +2,13 @@
 #include "distlock/recursive_lock.hpp"
 
 #include "distlock/process_lock.hpp"
-#include "distlock/redis_lock.hpp"
 #include "engine/vocabulary.hpp"
 
 #include <chrono>
 #include <mutex>
 #include <optional>
-#include <span>
 #include <stop_token>
 #include <string>
-#include <string_view>
-#include <system_error>
 #include <type_traits>
 
 namespace distlock::test {
@@ -51,22 +47,6 @@ protected:
     pipelined_lock lock{redis, "k", {.ttl = 10s}};
     recursive_lock<pipelined_lock> it{lock};
 };
-
-TEST_F(RecursiveLock, with_a_lock_of_its_own_is_destroyed_as_fast_as_that_one) {
-    struct hanging_server {
-        reply execute(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& why) {
-            if (argv.front() == "SET") {
-                return reply::status("OK");
-            }
-            manual_clock::sleep_until(deadline);
-            why = errc::unreachable;
-            return {};
-        }
-    } hanging;
-    recursive_lock<redis_lock<hanging_server, retry::backoff, manual_clock>>{hanging, "k"}.lock();
-    EXPECT_GE(manual_clock::elapsed(), 1s) << "it has tried to release the lock";
-    EXPECT_LE(manual_clock::elapsed(), 1100ms);
-}
 
 TEST_F(RecursiveLock, only_the_first_lock_and_the_last_unlock_talk_to_the_server) {
     redis.expect(set(capture(token)));

@@ -197,9 +197,6 @@ public:
     std::string_view key() const noexcept { return lock_.key(); }
 
 private:
-    // Not true of a recursive_lock, which would refuse to lock again.
-    static constexpr bool releases_lost_lease = requires(Lock & its) { its.detach(); };
-
     struct end_of_turn {
         process_lock& of;
         bool is_due = true;
@@ -278,10 +275,7 @@ private:
         if (has_patience && outages_.has_given_up_since(outages)) {
             return fail_like_others(outages_.error(), ec, why);
         }
-        // unlock() knows no deadline. Our own locks release a lost lease by themselves, within the caller's time.
-        if (lock_.owns_lock() || !releases_lost_lease) {
-            lock_.unlock(); // nothing happens when the lock is not held
-        }
+        lock_.unlock(); // nothing happens when the lock is not held
         let_others_in(limit, stop);
         if (const auto soon = Clock::now() + std::chrono::milliseconds{1}; limit.deadline && *limit.deadline < soon) {
             limit.deadline = soon; // after its deadline Lock would try once, with no deadline at all

@@ -77,11 +77,9 @@ public:
     recursive_lock(const recursive_lock&) = delete;
     recursive_lock& operator=(const recursive_lock&) = delete;
 
-    /// Releases the lock, even if it is locked several times. For a lock that was passed to it, this calls unlock(), which may wait longer than a
-    /// lock's destructor does.
+    /// Releases the lock, even if it is locked several times. This calls unlock(), which may wait longer than a lock's destructor does.
     ~recursive_lock() {
-        constexpr bool releases_itself = requires { lock_.detach(); }; // as our own locks do when they are destroyed
-        if (depth_ > 0 && !(own_ && releases_itself)) {
+        if (depth_ > 0) {
             lock_.unlock();
         }
     }
