@@ -456,11 +456,11 @@ TEST(RenewalRoundsRemoval, waits_for_a_renewal_for_50_ms_or_twice_as_long_as_the
 }
 
 // A renewal that is given up would keep detach() from working, and limit what extend() can promise.
-TEST(RenewalRoundsRemoval, a_pause_waits_for_a_renewal_for_a_second_but_leaves_the_owner_half_of_its_lease) {
+TEST(RenewalRoundsRemoval, a_pause_waits_for_a_renewal_for_a_second_but_leaves_the_owner_two_thirds_of_its_lease) {
     struct row {
         milliseconds ttl, answer, waits;
     };
-    for (const auto& each : {row{30s, 300ms, 300ms}, row{30s, hangs, 1s}, row{1500ms, hangs, 491ms}}) {
+    for (const auto& each : {row{30s, 300ms, 300ms}, row{30s, hangs, 1s}, row{1500ms, hangs, 327ms}}) {
         rounds_over<one_timed_server> dog;
         dog.server.delays["a"] = each.answer;
         auto& a = dog.add("a", {.ttl = each.ttl});
