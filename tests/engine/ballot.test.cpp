@@ -480,6 +480,22 @@ TEST_F(Ballot, on_a_release_waits_for_a_far_master_that_has_only_closed_its_idle
     EXPECT_EQ(manual_clock::elapsed(), 450ms);
 }
 
+TEST_F(Ballot, on_a_release_does_not_wait_for_a_master_that_hangs_together_with_one_that_will_be_back) {
+    std::array<entrusting_master, 5> all;
+    detail::ballot<entrusting_master, manual_clock> over{std::array{&all[0], &all[1], &all[2], &all[3], &all[4]},
+                                                         waiting(patience)};
+    for (auto& each : std::span{all}.first(3)) {
+        each.answers(ok).answers(done);
+    }
+    all[4].connects_in(1h);
+    over.ask(acquire, manual_clock::now() + 10s, ec);
+    const auto begun = manual_clock::now();
+    all[3].has_closed = true;
+    all[3].connects_in(40ms);
+    over.ask(release, begun + 10s, ec);
+    EXPECT_EQ(manual_clock::now() - begun, 40ms);
+}
+
 TEST_F(Ballot, on_a_release_waits_for_connections_to_masters_that_may_hold_the_lock) {
     two_answer(ok);
     time_for(acquire);

@@ -67,8 +67,13 @@ public:
         while (!go_on()) {
             wait();
         }
-        if (!is_undo && has_missed_a_key()) {
-            finish_connecting(begun_, deadline); // a new connection repeats the release
+        if (const auto freed = votes_.count(vote::state::yes);
+            can_hand_over && protocol::redlock::gives_back(command) && !is_undo && !ec_ && freed > 0) {
+            // A new connection repeats the release. A master that is away is only worth the wait if no majority is free: our key there and another
+            // old one could keep everybody out.
+            wait_for_connections(begun_, deadline, [&](auto& each) {
+                return each.may_hold() && !each.is_asked() && (freed < votes_.needed() || each.will_be_back());
+            });
         }
         return result(ec);
     }
@@ -184,24 +189,9 @@ public:
         return are_settled;
     }
 
-    /// Waits for masters that are connecting, unless that has just been in vain. Ends a second after `since` at the latest, or at `deadline`.
-    void finish_connecting(time_point since, time_point deadline = time_point::max()) {
-        if (!of_quorum_->for_split_votes.is_worth_it(Clock::now())) {
-            return;
-        }
-        waiting_.clear();
-        for (auto& each : masters_) {
-            waiting_.push_back(&each.connection());
-        }
-        const auto until = since + longest_connecting;
-        for (auto now = Clock::now(); now < until; now = Clock::now()) {
-            std::erase_if(waiting_, [now](master* each) { return each->ready(now) != readiness::later; });
-            if (waiting_.empty() || now >= deadline || is_stopped()) {
-                return;
-            }
-            master::wait_any(std::span<master* const>{waiting_}, std::min(until, deadline));
-        }
-        of_quorum_->for_split_votes.was_in_vain(until);
+    /// Waits for masters that are connecting, unless that has just been in vain. Ends a second after `since` at the latest.
+    void finish_connecting(time_point since) {
+        wait_for_connections(since, time_point::max(), [](const auto&) { return true; });
     }
 
     /// See exchange. One master is enough to make these true.
@@ -282,14 +272,27 @@ private:
         return one.is_connecting() && !has_nothing_to_release ? std::min(longest, begun_ + rest) : time_point{};
     }
 
-    /// True if a release counts as done, but has missed a master that is worth waiting for. One that will be back soon always is. Any other only
-    /// is if the release has freed no majority, because then our key there and another old one could keep everybody out.
-    bool has_missed_a_key() {
-        const auto freed = votes_.count(vote::state::yes);
-        return can_hand_over && protocol::redlock::gives_back(*command_) && !ec_ && freed > 0 &&
-               std::ranges::any_of(masters_, [&](auto& each) {
-                   return each.may_hold() && !each.is_asked() && (freed < votes_.needed() || each.will_be_back());
-               });
+    /// As finish_connecting(), for the masters that are wanted. Ends at `deadline` too.
+    template <class Wanted>
+    void wait_for_connections(time_point since, time_point deadline, Wanted is_wanted) {
+        if (!of_quorum_->for_split_votes.is_worth_it(Clock::now())) {
+            return;
+        }
+        waiting_.clear();
+        for (auto& each : masters_) {
+            if (is_wanted(each)) {
+                waiting_.push_back(&each.connection());
+            }
+        }
+        const auto until = since + longest_connecting;
+        for (auto now = Clock::now(); now < until; now = Clock::now()) {
+            std::erase_if(waiting_, [now](master* each) { return each->ready(now) != readiness::later; });
+            if (waiting_.empty() || now >= deadline || is_stopped()) {
+                return;
+            }
+            master::wait_any(std::span<master* const>{waiting_}, std::min(until, deadline));
+        }
+        of_quorum_->for_split_votes.was_in_vain(until);
     }
 
     bool is_extended() const noexcept {
