@@ -328,7 +328,7 @@ TEST_F(Election, forgets_a_slow_answer_while_it_keeps_finding_the_lock_busy) {
 TEST_F(Election, still_rises_in_rank_after_it_was_paused_during_a_grant) {
     masters.plan = {busy, granted.after(6s), {reply::integer(0)}, done, busy, granted, done};
     lock.lock();
-    EXPECT_EQ(masters.ranks.back(), 4096);
+    EXPECT_GE(masters.ranks.back(), 6000);
 }
 
 // If it dies as a waiter, the lock is idle for as long as the masters keep its place.
@@ -354,11 +354,11 @@ TEST_F(Election, slow_grants_in_a_row_make_its_votes_last_longer) {
         << masters.log.at(masters.log.size() - 2);
 }
 
-TEST_F(Election, does_not_forget_a_slow_grant_while_the_masters_stay_slow) {
+TEST_F(Election, does_not_forget_a_slow_grant_because_near_masters_find_the_lock_busy) {
     masters.plan = {numbered.after(2s), done};
     fenced.lock();
     fenced.unlock();
-    masters.plan.assign(5, busy.after(500ms));
+    masters.plan.assign(20, busy);
     masters.plan.insert(masters.plan.end(), {numbered, done});
     fenced.lock();
     const auto& last_question = masters.log.at(masters.log.size() - 2);
@@ -461,7 +461,7 @@ TEST_F(Election, a_grant_that_outlasts_the_ttl_uses_the_place_up) {
     ASSERT_EQ(masters.ranks.size(), 9U);
     EXPECT_GT(masters.ranks[6], 1000);
     EXPECT_EQ(masters.ranks[7], -1);
-    EXPECT_EQ(masters.ranks[8], 0);
+    EXPECT_EQ(masters.ranks[8], 192) << "it counts from that grant";
 }
 
 TEST_F(Election, gives_up_if_its_ttl_is_always_too_short_even_if_the_lock_is_busy_in_between) {

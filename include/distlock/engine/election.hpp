@@ -71,15 +71,13 @@ private:
         if (met == outcome::granted) {
             has_place_ = false;
             asked_at_ = {};
+            slowest_answer_ = {};
             // Names decide between waiters of equal rank. Take a new one, so that the same client does not always win.
             name_.clear();
         } else if (is_waiting_ && pace.still_waits(Clock::now())) {
             give_back(pace);
         }
         was_busy_ = met == outcome::busy;
-        if (met == outcome::granted) {
-            slowest_answer_ = std::min(slowest_answer_, latest_grant_);
-        }
         return met;
     }
 
@@ -98,8 +96,7 @@ private:
 
     void note_busy(const reply& answer, pacing<Retry>& pace) override {
         // A slow answer is forgotten bit by bit. Otherwise our rank would rise so seldom that a short wait never gets a turn.
-        const auto took = Clock::now() - asked_at_;
-        slowest_answer_ = std::clamp(took, slowest_answer_ * 7 / 8, std::max(slowest_answer_, pace.latest_answer()));
+        slowest_answer_ = std::max(slowest_answer_ * 7 / 8, pace.latest_answer());
         // A crowd that keeps asking slows down the masters and the waiter who is next. But split votes have to be decided soon.
         if (this->protocol_.is_kept_for_another(answer) && !this->server_.is_split()) {
             pace.stand_back();
@@ -147,7 +144,8 @@ private:
         asked_at_ = now;
         // Long enough for the next question, or the confirmation. The others lose this time if we die, or if our retry policy makes a long pause.
         // So only slow answers take it beyond a second, and step by step: a single one may only mean that this process was paused.
-        const auto two_answers = std::min(2 * answer, this->options_.ttl);
+        const auto two_answers =
+            std::min(2 * std::max(answer, std::chrono::ceil<milliseconds>(latest_grant_)), this->options_.ttl);
         const auto gap = std::clamp(since_last, two_answers, longest_pause + 2 * two_answers);
         moment_ = std::min(gap, std::max(longest_pause, 2 * moment_)) + milliseconds{200};
         rank_ = -1;
@@ -156,9 +154,8 @@ private:
         if (is_waiting_ && !is_cut_off_ && is_back_in_time) {
             has_place_ = true;
             // The longer we wait, the higher our rank. It rises in steps, so that all masters can hear of it and grant the lock before the next one.
-            constexpr std::uint64_t longest_step = 4096; // a very slow answer rather means that this process was paused
-            const auto step = static_cast<std::int64_t>(
-                std::min(std::bit_ceil(static_cast<std::uint64_t>(8 * answer.count() + 10)), longest_step));
+            const auto step =
+                static_cast<std::int64_t>(std::bit_ceil(static_cast<std::uint64_t>(8 * answer.count() + 10)));
             const auto waited = std::chrono::floor<milliseconds>(now - wants_it_since_).count();
             rank_ = waited - waited % step;
         }
@@ -169,15 +166,15 @@ private:
 
     outcome confirm(const grant& got, lease_clock::time_point deadline, std::error_code& ec) override {
         const auto now = Clock::now();
-        latest_grant_ = now - got.sent;
+        const auto took = now - got.sent;
         if (!this->protocol_.fenced() && !has_rivals()) {
+            latest_grant_ = std::min(latest_grant_, took); // it may have had to connect
             return outcome::granted;
         }
         // One slow grant may only mean that this process was paused. If it dies later, the others must not wait for twice that pause.
-        const auto believed = std::max<lease_clock::duration>(2 * slowest_answer_, longest_pause / 2);
-        slowest_answer_ = std::max(slowest_answer_, std::min(latest_grant_, believed));
+        latest_grant_ = std::min(took, std::max<lease_clock::duration>(2 * latest_grant_, longest_pause / 2));
         // The grant may have taken nearly all the time.
-        deadline = std::max(deadline, now + std::max(2 * latest_grant_, shortest_exchange));
+        deadline = std::max(deadline, now + std::max(2 * took, shortest_exchange));
         protocol::command command;
         this->protocol_.confirm(command, this->key_, this->token_, this->options_.ttl, got.fence);
         const auto answer = this->server_.call(command, std::min(deadline, validity(got.sent, this->options_.ttl)), ec);
@@ -217,8 +214,8 @@ private:
     // While the caller waits:
     std::int64_t rank_ = -1;
     milliseconds moment_{0};                  // how long the masters keep our votes and our place
-    lease_clock::duration slowest_answer_{0}; // a quorum may be farther away than the masters that find the lock busy
-    lease_clock::duration latest_grant_{0};   // how long a quorum took for it
+    lease_clock::duration slowest_answer_{0}; // of the recent ones that have found the lock busy
+    lease_clock::duration latest_grant_{0};   // a quorum may be farther away than the masters that give those answers
 };
 
 } // namespace distlock::detail
