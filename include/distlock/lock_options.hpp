@@ -36,7 +36,7 @@ struct lock_options {
     /// Acquiring the lock succeeds only if this many replicas have it too (WAIT). Otherwise it is released again:
     /// errc::not_replicated. This makes losing a lock in a failover unlikely, not impossible. Needs a pipelined_connection.
     int replicas = 0;
-    /// How long to wait for the replicas: less than the ttl and less than the connection's command time-out.
+    /// How long to wait for the replicas: less than the ttl. Over a transport of your own or a wrapper, also less than its time-out.
     std::chrono::milliseconds replica_timeout = std::chrono::milliseconds{100};
     /// lock() fails when the server has given no useful answer for this long. `unlimited`: it keeps trying. It also limits try_lock(), release() and
     /// adopt(), so keep it above three of the connection's command time-outs; otherwise a lost answer can leave the key taken for its ttl.
