@@ -372,6 +372,27 @@ TEST_F(Election, a_single_try_whose_short_votes_have_run_out_asks_once_more_for_
     EXPECT_TRUE(masters.log.back().starts_with("acquire for 30000,")) << masters.log.back();
 }
 
+TEST_F(Election, a_single_try_does_not_ask_again_if_short_votes_are_not_to_blame) {
+    masters.plan = {numbered, {reply::integer(0)}};
+    EXPECT_FALSE(fenced.try_lock(ec));
+    EXPECT_EQ(ec, errc::lease_too_short) << "these votes had the whole ttl";
+
+    masters.plan = {busy, granted.after(1min), silence};
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::lease_too_short) << "the whole ttl is too short";
+}
+
+TEST_F(Election, forgets_a_slow_grant_after_a_quick_one_without_rivals) {
+    masters.plan = {busy, granted.after(300ms), done, done, granted, done, busy};
+    for (int i = 0; i < 2; ++i) {
+        lock.lock();
+        lock.unlock();
+    }
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_EQ(masters.log.back(), first_question);
+}
+
 TEST_F(Election, takes_no_place_if_it_pauses_for_over_a_second) {
     elected_lock slow{masters, {}, 3200ms};
     masters.plan = {busy, busy, granted, done};

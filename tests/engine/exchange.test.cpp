@@ -235,6 +235,13 @@ TEST_F(CarelessExchange, an_earlier_error_is_cleared_even_if_the_transport_does_
     }
 }
 
+TEST_F(CarelessExchange, waits_with_the_await_of_a_transport_that_takes_no_stop_token) {
+    struct deaf_transport : careless_transport {
+        static reply await(argv, time_point, std::error_code&) { return reply::string("awaited"); }
+    } deaf;
+    EXPECT_EQ(detail::exchange<deaf_transport>{deaf}.await(command, {}, {}, ec), reply::string("awaited"));
+}
+
 TEST_F(CarelessExchange, a_demoted_master_is_left_however_its_error_is_read) {
     for (const auto& [name, operation] : reads) {
         conn = {};

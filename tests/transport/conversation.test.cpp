@@ -360,6 +360,14 @@ TEST_F(Conversation, a_release_has_its_time_to_connect_after_a_failure_that_nobo
     EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*release, bell, in(500ms)); }), 500ms);
 }
 
+TEST_F(Conversation, a_release_has_little_time_to_connect_just_after_a_time_out_that_nobody_has_waited_for) {
+    there.connecting = stream::progress::pending;
+    EXPECT_EQ(with->ready(in(100ms)), readiness::later);
+    waiting_clock::time += 950ms;
+    const auto release = ask_to_release();
+    EXPECT_EQ(time_taken_by([&] { with->wait_until_sent(*release, bell, in(500ms)); }), 100ms);
+}
+
 TEST_F(Conversation, expects_to_reconnect_only_if_the_server_has_closed_the_last_connection) {
     for (const bool closes : {true, false}) {
         start_over();
@@ -369,7 +377,6 @@ TEST_F(Conversation, expects_to_reconnect_only_if_the_server_has_closed_the_last
         there.is_closing = closes;
         wait(ask({"PING"}));
         there.is_closing = false;
-        with->ready({});
         EXPECT_EQ(with->expects_to_reconnect(), closes);
         there.is_down = true;
         wait(ask({"PING"}));
