@@ -26,6 +26,7 @@ protected:
                 log += std::exchange(is_new, false) ? was_wrong ? "ask others" : "ask" : "look";
                 log += until > clock::now() ? " and wait;" : ";";
                 test::run_step(meanwhile);
+                clock::time = takes_its_time ? until : clock::now();
                 return was_wrong ? answer_of_others : answer;
             },
             "mymaster");
@@ -47,6 +48,7 @@ protected:
     search_result answer_of_others{endpoint{}};
     std::function<void()> meanwhile;
     std::string log;
+    bool takes_its_time = false;
     bool has_moved = false;
 };
 
@@ -84,6 +86,21 @@ TEST_F(MasterCheck, looks_for_a_late_answer_without_waiting_and_counts_from_its_
     answer = {endpoint{}};
     EXPECT_EQ(after(1ms), "look;");
     EXPECT_EQ(after(490ms), "ask and wait;");
+}
+
+TEST_F(MasterCheck, only_the_first_attempt_after_a_pause_waits_longer_and_for_a_second_at_most) {
+    answer = search_result::pending();
+    const auto wait_before_attempt = [&](lease_clock::duration pause, lease_clock::duration time = 10s) {
+        clock::time += pause;
+        master_check<clock>::lock guard{mutex};
+        return test::time_taken_by([&] { check.finds_another(guard, clock::now() + time, true); });
+    };
+    takes_its_time = true;
+    EXPECT_EQ(wait_before_attempt(499ms), 0ms);
+    EXPECT_EQ(wait_before_attempt(1ms), 100ms);
+    EXPECT_EQ(wait_before_attempt(500ms), 1s);
+    EXPECT_EQ(wait_before_attempt(0ms), 0ms);
+    EXPECT_EQ(wait_before_attempt(500ms, 700ms), 350ms);
 }
 
 TEST_F(MasterCheck, a_login_makes_earlier_questions_void) {

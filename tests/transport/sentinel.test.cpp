@@ -138,12 +138,16 @@ protected:
         }
     }
     /// Sends a command. Returns the port of the server that has answered, or 0.
-    static std::size_t who_answers_over(auto& transport, lease_clock::duration time = 5s) {
+    static std::size_t who_answers_over(auto& transport, lease_clock::duration time = 5s,
+                                        const std::vector<std::string_view>& command = {"PING"}) {
         std::error_code ec;
-        const auto answer = transport.execute(std::array<std::string_view, 1>{"PING"}, waiting_clock::now() + time, ec);
+        const auto answer = transport.execute(command, waiting_clock::now() + time, ec);
         return ec ? 0 : std::stoul(answer.text());
     }
     std::size_t who_answers(lease_clock::duration time = 5s) { return who_answers_over(lock, time); }
+    std::size_t who_grants(lease_clock::duration time = 5s) {
+        return who_answers_over(lock, time, {"SET", "k", "token", "NX"});
+    }
     /// Connects through sentinels at this distance. Then they name the new master while no command is sent.
     void fail_over_during_a_pause(lease_clock::duration distance) {
         for (auto& each : sentinels) {
@@ -294,6 +298,35 @@ TEST_P(DistantSentinels, a_command_without_time_does_not_end_the_doubt_after_a_p
 TEST_P(DistantSentinels, a_command_that_can_be_stopped_waits_for_them_as_long_as_any_other) {
     fail_over_during_a_pause(70ms);
     EXPECT_EQ(who_answers(), new_master);
+}
+
+TEST_P(DistantSentinels, after_a_pause_an_attempt_waits_for_the_next_one_if_the_first_hangs) {
+    fail_over_during_a_pause(round_trip);
+    sentinels[0].is_silent = true;
+    EXPECT_EQ(who_grants(), new_master);
+}
+
+TEST_P(DistantSentinels, after_a_pause_an_attempt_waits_for_the_last_one_if_the_others_hang) {
+    fail_over_during_a_pause(round_trip);
+    sentinels[0].is_silent = sentinels[1].is_silent = true;
+    EXPECT_EQ(who_grants(), new_master);
+}
+
+TEST_P(DistantSentinels, an_attempt_still_waits_for_them_after_another_command_has_given_up) {
+    fail_over_during_a_pause(150ms);
+    EXPECT_EQ(who_answers(), old_master);
+    EXPECT_EQ(who_grants(), new_master);
+}
+
+TEST_P(DistantSentinels, silent_ones_hold_up_the_first_attempt_after_a_pause_until_they_have_timed_out) {
+    connect();
+    silence(true);
+    waiting_clock::time += 2s;
+    const auto attempt = [&] { EXPECT_EQ(who_grants(), old_master); };
+    const auto took = time_taken_by(attempt);
+    EXPECT_GE(took, 200ms);
+    EXPECT_LE(took, 400ms + round_trip);
+    EXPECT_EQ(time_taken_by(attempt), 0ms);
 }
 
 TEST_P(DistantSentinels, a_quorum_waits_for_them_after_a_pause) {

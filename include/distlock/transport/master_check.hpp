@@ -48,7 +48,7 @@ public:
         asks_others_ = false;
         no_waiting_until_ = {};
         used_at_ = searched_at;
-        doubt_until_ = {};
+        doubted_since_ = time_point::min();
         check_at_ = searched_at + interval;
     }
 
@@ -57,23 +57,36 @@ public:
     void doubt_master() noexcept { asks_others_ = true; }
 
     /// True while the first check after a pause has no answer, for 100 ms at most.
-    bool is_in_doubt() const noexcept { return Clock::now() < doubt_until_; }
+    bool is_in_doubt() const noexcept { return Clock::now() < doubted_since_ + longest; }
 
     /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile. Returns true if we have to connect again.
-    bool finds_another(lock& guard, time_point until) {
+    /// After a pause, a command that `takes_a_lock` waits until one has answered or all have failed, for a second at most: the old master would
+    /// grant that lock to a second owner.
+    bool finds_another(lock& guard, time_point until, bool takes_a_lock = false) {
         const auto now = Clock::now();
-        until = std::min(session_.source().halfway_to(until), now + longest); // the command needs time too
-        if (until > now && now - std::exchange(used_at_, now) >= interval) {
-            doubt_until_ = now + longest;
+        until = session_.source().halfway_to(until); // the command needs time too
+        if (until <= now) {
+            return false;
         }
-        // An answer can make the next check due at once: it may be old, or may need a second opinion.
-        while (is_due_before(until)) {
-            if (go_on(guard, until)) {
-                return true;
-            }
-            if (pending_) {
+        if (now - std::exchange(used_at_, now) >= interval) {
+            doubted_since_ = now;
+        }
+        const auto doubt_lasts = takes_a_lock ? longest_before_attempt : longest;
+        until = std::min(until, std::max(now + longest, doubted_since_ + doubt_lasts));
+        for (bool goes_on = true; goes_on && Clock::now() < until;) {
+            // One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
+            const bool doubts = Clock::now() < doubted_since_ + doubt_lasts;
+            if (!doubts && Clock::now() < check_at_) {
                 break;
             }
+            // A long wait goes in steps, because the first sentinel gets half of each, and it may hang.
+            const auto step_ends = std::min(until, Clock::now() + longest);
+            if (go_on(guard, step_ends, doubts)) {
+                return true;
+            }
+            used_at_ = Clock::now(); // our own wait is no pause
+            // An answer can make the next check due at once: it may be old, or may need a second opinion.
+            goes_on = !pending_ || step_ends < until;
         }
         return false;
     }
@@ -81,15 +94,10 @@ public:
 private:
     static constexpr std::chrono::milliseconds interval{500};
     static constexpr std::chrono::milliseconds longest{100};
-
-    /// One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
-    bool is_due_before(time_point until) const {
-        const auto now = Clock::now();
-        return now < until && (now >= check_at_ || now < doubt_until_);
-    }
+    static constexpr std::chrono::seconds longest_before_attempt{1};
 
     /// Begins a check or continues it. If the answer has not come by `until`, later callers look for it without waiting.
-    bool go_on(lock& guard, time_point until) {
+    bool go_on(lock& guard, time_point until, bool doubts) {
         constexpr std::chrono::seconds seldom{10};
         constexpr std::chrono::milliseconds moment{10};
         const auto now = Clock::now();
@@ -99,7 +107,7 @@ private:
             begun_at_ = now;
         }
         check_at_ = now + interval;
-        const bool waits = now < doubt_until_ || now >= no_waiting_until_;
+        const bool waits = doubts || now >= no_waiting_until_;
         if (waits) {
             no_waiting_until_ = now + seldom; // unless a sentinel answers
         }
@@ -123,8 +131,8 @@ private:
             return false;
         }
         check_at_ = begun_at + interval;
-        if (begun_at + longest >= doubt_until_) { // it began after the pause
-            doubt_until_ = {};
+        if (begun_at >= doubted_since_) { // it began after the pause
+            doubted_since_ = time_point::min();
         }
         asks_others_ = false;
         if (!found.master) {
@@ -158,9 +166,9 @@ private:
     time_point check_at_{};   // when to ask again, or to look for the answer
     session::finder pending_; // the sentinels have been asked, and have not answered yet
     time_point begun_at_{};
-    time_point used_at_{};          // when the connection was last used
-    time_point doubt_until_{};      // after a pause
-    time_point no_waiting_until_{}; // so that silent sentinels seldom hold up a command
+    time_point used_at_{};                         // when the connection was last used
+    time_point doubted_since_ = time_point::min(); // the end of a pause, until a sentinel has answered
+    time_point no_waiting_until_{};                // so that silent sentinels seldom hold up a command
 };
 
 } // namespace distlock::detail
