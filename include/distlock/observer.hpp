@@ -17,10 +17,11 @@ namespace distlock {
 /// Exceptions are ignored. Do not destroy the lock from here. (exit() does that to a static lock.) Nor lock a
 /// process_lock or recursive_lock that wraps it: that hold would never be released.
 ///
-/// Two rules avoid deadlocks:
-/// - A member may use the lock, but not while it holds a mutex that other members take. unlock(), extend(), last_error() and the like wait
-///   for the owner's call on the lock, and that call may be waiting for the mutex in another member.
-/// - A lock's destructor waits for a member that is running. So a member must not wait for anything that a thread holds while it destroys the lock.
+/// A member may use the lock. That may call another member, so a mutex that it holds meanwhile has to be recursive. Its call waits for another
+/// thread's call on the lock. But if two members are running meanwhile, they may be waiting for each other, so after 0.2 s the call fails with
+/// errc::invalid_argument, and unlock() does nothing.
+///
+/// A lock's destructor waits for a member that is running. So a member must not wait for anything that a thread holds while it destroys the lock.
 class observer {
 public:
     /// The unit of all times here.

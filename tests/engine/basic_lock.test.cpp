@@ -146,6 +146,37 @@ TEST_F(BasicLock, locking_waits_for_another_threads_callback) {
     EXPECT_TRUE(observed.owns_lock());
 }
 
+// The first one may be waiting for a mutex that the second one holds.
+TEST_F(BasicLock, a_callback_waits_for_another_threads_callback_for_200_ms_at_most) {
+    struct two_callbacks : observer {
+        void renewed(std::string_view, duration) override { in_extend(); }
+        void lost(std::string_view, loss_reason) override { on_loss(); }
+        std::function<void()> in_extend;
+        std::function<void()> on_loss;
+    } callbacks;
+    blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callbacks}};
+    std::atomic<bool> has_returned{false};
+    callbacks.on_loss = [&] {
+        const auto begun = manual_clock::now();
+        observed.release(ec);
+        EXPECT_EQ(manual_clock::now() - begun, 200ms);
+        has_returned = true;
+    };
+    std::jthread finds_the_loss;
+    callbacks.in_extend = [&] {
+        manual_clock::advance(10s);
+        finds_the_loss = std::jthread{[&] { EXPECT_FALSE(observed.owns_lock()); }};
+        EXPECT_TRUE(eventually([&] { return has_returned.load(); }));
+    };
+    redis.expect(set(capture(token)));
+    observed.lock();
+    redis.expect_any("EVALSHA").answers(yes());
+    expect_release();
+    observed.extend();
+    finds_the_loss.join();
+    EXPECT_EQ(ec, errc::invalid_argument);
+}
+
 // ---- forked children
 
 TEST_F(BasicLock, a_child_owns_what_it_adopts) {

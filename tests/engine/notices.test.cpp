@@ -66,12 +66,12 @@ TEST(Notices, what_an_observer_throws_stays_with_it) {
 TEST(Notices, are_being_told_only_while_a_callback_runs) {
     const notices told{"k", nullptr};
     const std::stop_source stop;
-    bool was_telling = false;
-    const auto look = [&] { was_telling = told.is_telling(); };
+    int running = 0;
+    const auto look = [&] { running = told.running(); };
     const std::stop_callback<decltype(look)> on_loss{stop.get_token(), look};
     told.tell_of_loss(stop, loss_reason::taken);
-    EXPECT_TRUE(was_telling);
-    EXPECT_FALSE(told.is_telling());
+    EXPECT_EQ(running, 1);
+    EXPECT_EQ(told.running(), 0);
 }
 
 TEST(NoticesDeathTest, an_observer_that_destroys_them_ends_the_program_with_a_message) {

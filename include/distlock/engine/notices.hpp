@@ -31,8 +31,8 @@ public:
     }
 
     bool wanted() const noexcept { return to_ != nullptr; }
-    /// True while any thread runs a callback.
-    bool is_telling() const noexcept { return telling_ > 0; }
+    /// How many callbacks are running, on all threads.
+    int running() const noexcept { return telling_; }
 
     /// Called in a forked child, where the thread that was running a callback does not exist.
     void forget_everything() noexcept { telling_ = 0; }
@@ -42,20 +42,27 @@ public:
     void tell(void (observer::*what)(std::string_view, Parameters...), Arguments... arguments) const noexcept {
         if (to_ != nullptr) {
             const visit now{telling_};
-            try {
-                (to_->*what)(key_, arguments...);
-            } catch (...) { // an observer must not disturb the lock
-            }
+            call(what, arguments...);
         }
     }
     /// Requests a stop on the lock's stop token, and notifies the observer of the loss and its reason.
     void tell_of_loss(const std::stop_source& stop, loss_reason why) const noexcept {
         const visit now{telling_};
         std::stop_source{stop}.request_stop(); // (on a copy, because libc++'s request_stop() is not const)
-        tell(&observer::lost, why);
+        call(&observer::lost, why);
     }
 
 private:
+    template <class Member, class... Arguments>
+    void call(Member what, Arguments... arguments) const noexcept {
+        try {
+            if (to_ != nullptr) {
+                (to_->*what)(key_, arguments...);
+            }
+        } catch (...) { // an observer must not disturb the lock
+        }
+    }
+
     class visit {
     public:
         explicit visit(std::atomic<int>& count) noexcept
