@@ -327,8 +327,10 @@ TEST_F(Election, forgets_a_slow_answer_while_it_keeps_finding_the_lock_busy) {
 
 TEST_F(Election, still_rises_in_rank_after_it_was_paused_during_a_grant) {
     masters.plan = {busy, granted.after(6s), {reply::integer(0)}, done, busy, granted, done};
+    const auto begun = manual_clock::now();
     lock.lock();
     EXPECT_GE(masters.ranks.back(), 6000);
+    EXPECT_LE(masters.ranks.back(), (manual_clock::now() - begun) / 1ms) << "the rank is the time that it has waited";
 }
 
 // If it dies as a waiter, the lock is idle for as long as the masters keep its place.

@@ -553,6 +553,18 @@ TEST_F(BorrowerReplicas, are_asked_over_the_shared_connection_if_no_other_opens_
     EXPECT_NE(access->here().take({}, {}), nullptr);
 }
 
+TEST_F(BorrowerReplicas, a_release_behind_their_wait_is_waited_for_when_the_connection_is_destroyed) {
+    counted = "";
+    auto only_shared = std::make_shared<server_access<one_thread_clock>>(access->to.with(1));
+    {
+        transport its{only_shared};
+        its.execute_and_wait(ping, std::array<std::string_view, 3>{"WAIT", "1", "300"}, 300ms, count, in(10ms), ec);
+        changed = "";
+        its.entrust(ping, in(1s), ec);
+    }
+    EXPECT_EQ(time_taken_by([&] { only_shared.reset(); }), 400ms);
+}
+
 TEST_F(BorrowerReplicas, get_their_time_on_top_of_that_for_a_reply) {
     counted = "";
     EXPECT_EQ(time_taken_by([&] { confirm(); }), 700ms);

@@ -392,6 +392,7 @@ TEST_F(Conversation, is_destroyed_only_after_a_command_that_may_block_if_a_relea
         there.delay = 400ms;
         const auto blocking = std::make_shared<question<one_thread_clock>>();
         blocking->write(std::array<std::string_view, 3>{"WAIT", "1", "500"}, 1s + 500ms);
+        blocking->blocks_for = 500ms;
         with->ask(blocking, in(1s));
         if (has_release) {
             ask_to_release();

@@ -72,7 +72,7 @@ public:
             // A new connection repeats the release. A master that is away is only worth the wait if no majority is free: our key there and another
             // old one could keep everybody out.
             wait_for_connections(begun_, deadline, [&](auto& each) {
-                return each.may_hold() && !each.is_asked() && (freed < votes_.needed() || each.will_be_back());
+                return each.may_hold() && !each.is_asked() && (freed < votes_.needed() || each.expects_to_reconnect());
             });
         }
         return result(ec);

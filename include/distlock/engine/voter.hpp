@@ -63,7 +63,7 @@ public:
     }
 
     /// True if it is probably well, and has only closed its connection.
-    bool will_be_back() {
+    bool expects_to_reconnect() {
         if constexpr (requires { conn_.expects_to_reconnect(); }) {
             return conn_.expects_to_reconnect();
         } else {

@@ -97,6 +97,7 @@ public:
                            lease_clock::duration longest, reply& answer, time_point deadline, std::error_code& ec) {
         const auto first = write(change, command_timeout());
         const auto second = write(blocking, command_timeout() + longest);
+        second->blocks_for = longest;
         // The lock is taken meanwhile, and the server has just answered. So an extra connection gets less time than usual.
         constexpr std::chrono::milliseconds busy_machine{400};
         constexpr int round_trips_to_connect = 6; // with sentinels and TLS

@@ -47,6 +47,7 @@ struct question {
         append_command(octets, argv);
         replies = is_asking ? 2 : 1; // ASKING has its own
         patience = longest_silence;
+        blocks_for = {};
         is_release = takes_a_lock = was_refused = was_repeated = was_kept = has_missed_text = false;
         is_wanted = true;
         script = nullptr;
@@ -132,6 +133,7 @@ struct question {
     bool was_sent_by_hash = false;
     bool has_missed_text = false; ///< the server did not know that hash
     lease_clock::duration patience{};
+    lease_clock::duration blocks_for{}; ///< how long a WAIT may hold up the commands behind it
     std::uint32_t replies = 0;
     std::uint32_t heard = 0;     ///< how many of them have arrived
     reply coming{};              ///< the last of them
