@@ -63,8 +63,7 @@ public:
 
     /// Uses connections to different masters, which must outlive this object. Throws errc::invalid_argument if there
     /// are none, if so many are the same that a quorum could never agree, or if the patience is not positive. (If one server has
-    /// several names, a redlock finds that out when it locks, unless the key has a `}` but no hash tag: then the lock is always busy. And it takes two
-    /// databases of one server for two masters.)
+    /// several names, a redlock finds that out when it locks. But it takes two databases of one server for two masters.)
     explicit quorum(const std::vector<std::reference_wrapper<Conn>>& masters, quorum_options options = {})
         : options_{options} {
         std::size_t different = 0;

@@ -22,7 +22,8 @@ TEST(Redlock, waiters_have_an_order_where_the_key_can_have_side_keys) {
     const redlock unordered{"a}b", {}};
     command plain;
     unordered.acquire_in_turn(plain, "a}b", "token", 2s, {"me", 5, 300ms});
-    EXPECT_EQ(words(plain), (strings{"SET", "a}b", "token", "NX", "PX", "2000"}));
+    EXPECT_EQ(words(plain), (strings{"EVALSHA", std::string{redlock::acquire_in_turn_script.sha1}, "2", "a}b", "a}b",
+                                     "token", "2000", "me", "-1", "300", "0"}));
 }
 
 TEST(Redlock, who_gives_back_a_part_of_the_votes_stays_next) {

@@ -1085,12 +1085,14 @@ TEST(RedlockRights, leaves_no_key_if_it_may_not_read_the_time_for_its_fencing_nu
 TEST(RedlockAliases, one_server_under_several_names_is_an_error_and_not_an_endless_wait) {
     const redis_server one;
     masters_of masters{{one.url_unix(), one.url_tcp(), one.url_tcp() + "/0"}, patient_quorum};
-    redlock lock{masters, "k"};
-    std::error_code ec;
-    EXPECT_FALSE(lock.try_lock(ec));
-    EXPECT_EQ(ec, errc::refused);
-    EXPECT_PRED_FORMAT2(testing::IsSubstring, "more than once", lock.last_error());
-    EXPECT_TRUE(eventually([&] { return one.connect_admin().command({"EXISTS", "k"}).is_integer(0); }));
+    for (const char* key : {"k", "without}side keys"}) {
+        redlock lock{masters, key};
+        std::error_code ec;
+        EXPECT_FALSE(lock.try_lock(ec));
+        EXPECT_EQ(ec, errc::refused) << key;
+        EXPECT_PRED_FORMAT2(testing::IsSubstring, "more than once", lock.last_error());
+        EXPECT_TRUE(eventually([&] { return one.connect_admin().command({"EXISTS", key}).is_integer(0); }));
+    }
 }
 
 } // namespace

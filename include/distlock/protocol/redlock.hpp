@@ -32,9 +32,9 @@ public:
                                     : exclusive::complaint_about(key, options);
     }
 
-    // KEYS[1] the lock, KEYS[2] the fencing counter or the lock again, KEYS[3] who is next, ARGV[1] our token, ARGV[2] the ttl in ms,
-    // ARGV[3] the name under which we wait, ARGV[4] our rank, or -1 if we do not wait, ARGV[5] how long to keep our place in ms, ARGV[6] 1 if fenced,
-    // ARGV[7] our obstacle, if we have one.
+    // KEYS[1] the lock, KEYS[2] the fencing counter or the lock again, KEYS[3] who is next (if the key has side keys), ARGV[1] our token,
+    // ARGV[2] the ttl in ms, ARGV[3] the name under which we wait, ARGV[4] our rank, or -1 if we do not wait, ARGV[5] how long to keep our place in ms,
+    // ARGV[6] 1 if fenced, ARGV[7] our obstacle, if we have one.
     // Returns the same as SET or, if fenced, the highest number that this master knows, not below its time in us. If another owner has the key,
     // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters. But a waiter who is
     // not next gets nil, so that it can ask less often, unless it or the next one has an obstacle ('!' in KEYS[3]).
@@ -55,7 +55,7 @@ local function holder()
 end
 local mine = tonumber(ARGV[4])
 if ARGV[7] and holder() ~= tonumber(ARGV[7]) then mine = -1 end
-local mark, rank, first = (redis.call('get', KEYS[3]) or ''):match('(!?)(%d+) (.+)')
+local mark, rank, first = (KEYS[3] and redis.call('get', KEYS[3]) or ''):match('(!?)(%d+) (.+)')
 rank = tonumber(rank or -1)
 local is_kept = first and first ~= ARGV[3] and (mine < rank or mine == rank and first < ARGV[3])
 if is_kept and mine >= 0 then return (ARGV[7] or mark == '!') and holder() or false end
@@ -73,7 +73,7 @@ end
 if first then redis.call('del', KEYS[3]) end
 if ARGV[6] ~= '1' then return redis.status_reply('OK') end
 return math.max(time[1] * 1000000 + time[2], last))",
-                                                   "41ce6a72ee25c43373d05f2e8623be1b1042d748"};
+                                                   "d5ef4f6197febc25b02123dc17d6ab45d11c9277"};
 
     /// A waiting client, as the masters see it.
     struct waiter {
@@ -88,18 +88,14 @@ return math.max(time[1] * 1000000 + time[2], last))",
     void acquire_in_turn(command& out, std::string_view key, std::string_view token, milliseconds ttl,
                          const waiter& who) const {
         if (next_key_.empty()) {
-            exclusive::acquire(out, key, token, ttl);
+            out.call(acquire_in_turn_script, {key, key});
         } else {
-            out.call(acquire_in_turn_script, {key, fenced() ? std::string_view{fence_key()} : key, next_key_})
-                .add(token)
-                .add(ttl.count())
-                .add(who.name)
-                .add(who.rank)
-                .add(who.moment.count())
-                .add(fenced() ? 1 : 0);
-            if (who.obstacle != 0) {
-                out.add(who.obstacle);
-            }
+            out.call(acquire_in_turn_script, {key, fenced() ? std::string_view{fence_key()} : key, next_key_});
+        }
+        out.add(token).add(ttl.count()).add(who.name).add(next_key_.empty() ? -1 : who.rank);
+        out.add(who.moment.count()).add(fenced() ? 1 : 0);
+        if (who.obstacle != 0) {
+            out.add(who.obstacle);
         }
     }
 
