@@ -236,6 +236,19 @@ TEST_P(DistantSentinels, a_near_one_that_is_wrong_does_not_drown_out_the_others)
     EXPECT_LT(time_to_reach(new_master), 1000);
 }
 
+TEST_P(DistantSentinels, nor_do_two_such_ones_if_the_caller_may_be_stopped) {
+    sentinels[0].round_trip = sentinels[1].round_trip = 0ms;
+    name(new_master, sentinels.subspan(2));
+    at[old_master].connecting = stream::progress::failed;
+    connection_type five{
+        {"redis://s:1", "redis://s:2", "redis://s:3", "redis://s:3", "redis://s:3"}, "mymaster", options()};
+    connection_type::borrower its{five};
+    its.obey(&never);
+    EXPECT_EQ(who_answers_over(its), 0U);
+    EXPECT_EQ(who_answers_over(its), 0U);
+    EXPECT_EQ(who_answers_over(its), new_master);
+}
+
 TEST_P(DistantSentinels, an_old_answer_is_not_used_to_connect) {
     connect();
     redis.drop();
