@@ -17,9 +17,9 @@ namespace distlock {
 /// Exceptions are ignored. Do not destroy the lock from here. (exit() does that to a static lock.) Nor lock a
 /// process_lock or recursive_lock that wraps it: that hold would never be released.
 ///
-/// A member may use the lock. That may call another member, so a mutex that it holds meanwhile has to be recursive. Its call waits for another
-/// thread's call on the lock. But if two members are running meanwhile, they may be waiting for each other, so after 0.2 s the call fails with
-/// errc::invalid_argument, and unlock() does nothing.
+/// A member may use the lock, or another one. That may call further members, so a mutex that it holds meanwhile has to be recursive; and other code
+/// must not hold that mutex while it uses the lock. A member's call waits for another thread's call on the lock. But two callbacks might wait for each
+/// other. So once another callback of that lock has run for 0.2 s meanwhile, the call fails with errc::invalid_argument, and unlock() does nothing.
 ///
 /// A lock's destructor waits for a member that is running. So a member must not wait for anything that a thread holds while it destroys the lock.
 class observer {

@@ -7,6 +7,7 @@
 
 #include <atomic>
 #include <functional>
+#include <stop_token>
 #include <string>
 #include <thread>
 #include <utility>
@@ -51,6 +52,7 @@ protected:
 
         using blocking_lock::acquire;
         using blocking_lock::give_back;
+        using blocking_lock::leave_to_expire;
     };
 
     scripted_step& expect_adoption() {
@@ -92,6 +94,27 @@ TEST_F(BasicLock, a_reason_is_written_only_for_an_error_also_by_a_wrapper) {
     redis.expect(set(any())).fails(errc::unreachable);
     EXPECT_FALSE(detail::acquire(lock, once, {}, ec, &why));
     EXPECT_EQ(why, "\"k\" at script: scripted");
+}
+
+TEST_F(BasicLock, a_call_that_finds_a_loss_leaves_the_next_lease_of_a_callback_alone) {
+    const auto is_kept_by = [this](auto call) {
+        redis.expect(set(capture(token)));
+        lock.lock();
+        const std::stop_callback on_loss{lock.stop_token(), [this] { lock.lock(); }};
+        manual_clock::advance(10s);
+        expect_release();
+        redis.expect(set(capture(token)));
+        call();
+        const bool is_kept = lock.owns_lock();
+        expect_release();
+        lock.unlock();
+        return is_kept;
+    };
+    EXPECT_TRUE(is_kept_by([this] { EXPECT_FALSE(lock.extend(1s)); }));
+    EXPECT_TRUE(is_kept_by([this] { EXPECT_EQ(lock.detach(), ""); }));
+    EXPECT_TRUE(is_kept_by([this] { lock.leave_to_expire(); }));
+    EXPECT_TRUE(is_kept_by([this] { lock.eval_if_held("return 1", {}, {}, ec); }));
+    EXPECT_EQ(ec, errc::not_held);
 }
 
 // ---- two threads

@@ -5,11 +5,13 @@
 
 #include <chrono>
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <stdexcept>
 #include <stop_token>
 #include <string>
 #include <string_view>
+#include <thread>
 #include <utility>
 #include <vector>
 
@@ -66,12 +68,37 @@ TEST(Notices, what_an_observer_throws_stays_with_it) {
 TEST(Notices, are_being_told_only_while_a_callback_runs) {
     const notices told{"k", nullptr};
     const std::stop_source stop;
-    int running = 0;
-    const auto look = [&] { running = told.running(); };
+    bool was_telling = false;
+    const auto look = [&] { was_telling = told.is_telling(); };
     const std::stop_callback<decltype(look)> on_loss{stop.get_token(), look};
     told.tell_of_loss(stop, loss_reason::taken);
-    EXPECT_EQ(running, 1);
-    EXPECT_EQ(told.running(), 0);
+    EXPECT_TRUE(was_telling);
+    EXPECT_FALSE(told.is_telling());
+}
+
+TEST(Notices, only_a_callback_can_find_that_two_are_running_and_it_may_be_another_locks) {
+    struct on_loss : observer {
+        void lost(std::string_view, loss_reason) override { std::exchange(next, {})(); }
+        std::function<void()> next;
+    } callback;
+    const notices first{"a", &callback};
+    const notices second{"b", &callback};
+    const auto within = [&](const notices& whose, std::function<void()> what) {
+        callback.next = std::move(what);
+        whose.tell_of_loss({}, loss_reason::taken);
+    };
+    std::vector<bool> found;
+    const auto look = [&] { found.push_back(first.are_two_telling()); };
+    within(second, look);
+    within(first, [&] {
+        look();
+        std::jthread{[&] {
+            within(first, look);
+            within(second, look);
+            look();
+        }}.join();
+    });
+    EXPECT_EQ(found, (std::vector{false, false, true, true, false}));
 }
 
 TEST(NoticesDeathTest, an_observer_that_destroys_them_ends_the_program_with_a_message) {

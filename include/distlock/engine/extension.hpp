@@ -35,7 +35,7 @@ public:
     bool extend(milliseconds ttl, std::error_code& ec) {
         ec.clear();
         const typename lease_type::renewal_pause unwatched{lease_};
-        for (bool again = false; lease_.is_owned(); again = true) {
+        for (bool again = false; lease_.is_still_owned(); again = true) {
             const auto sent = Clock::now();
             protocol::command command;
             // A shortening without an answer has cut the lease as we know it, but maybe not the key.
@@ -84,7 +84,7 @@ private:
         switch (Protocol::compared(answer)) {
         case protocol::verdict::yes:
             hold_.extend(sent, ttl);
-            if (!lease_.is_owned()) {
+            if (!lease_.is_still_owned()) {
                 return false;
             }
             lease_.tell(&observer::renewed, lease_.remaining());

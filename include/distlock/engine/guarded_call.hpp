@@ -21,7 +21,7 @@ template <class Protocol, connection Conn, clock_source Clock>
 reply eval_if_held(lease<Protocol, Conn, Clock>& of, std::string_view script, const std::vector<std::string_view>& keys,
                    const std::vector<std::string_view>& args, std::error_code& ec) {
     ec.clear();
-    if (!of.is_owned()) {
+    if (!of.is_still_owned()) {
         of.fail(errc::not_held, "there is no valid lease", ec);
         return {};
     }

@@ -29,7 +29,7 @@ public:
     std::string detach(std::error_code& ec) {
         ec.clear();
         const typename lease_type::renewal_pause unwatched{lease_};
-        if (!lease_.is_owned()) {
+        if (!lease_.is_still_owned()) {
             return {};
         }
         if (hold_.extension_pending()) {
@@ -49,7 +49,7 @@ public:
     /// As detach(), but nobody takes the lease over, so it does not matter what is unanswered.
     void leave_to_expire() {
         lease_.stop_renewing();
-        if (lease_.is_owned()) {
+        if (lease_.is_still_owned()) {
             hold_.end();
         }
     }

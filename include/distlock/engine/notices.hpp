@@ -10,6 +10,7 @@
 #include <cstdlib>
 #include <stop_token>
 #include <string_view>
+#include <utility>
 
 namespace distlock::detail {
 
@@ -31,8 +32,10 @@ public:
     }
 
     bool wanted() const noexcept { return to_ != nullptr; }
-    /// How many callbacks are running, on all threads.
-    int running() const noexcept { return telling_; }
+    /// True while any thread runs a callback.
+    bool is_telling() const noexcept { return telling_ > 0; }
+    /// True if the calling thread runs a callback of any lock, and another thread one of this lock. They may be waiting for each other.
+    bool are_two_telling() const noexcept { return innermost != nullptr && telling_ > (innermost == this ? 1 : 0); }
 
     /// Called in a forked child, where the thread that was running a callback does not exist.
     void forget_everything() noexcept { telling_ = 0; }
@@ -41,13 +44,13 @@ public:
     template <class... Parameters, class... Arguments>
     void tell(void (observer::*what)(std::string_view, Parameters...), Arguments... arguments) const noexcept {
         if (to_ != nullptr) {
-            const visit now{telling_};
+            const visit now{*this};
             call(what, arguments...);
         }
     }
     /// Requests a stop on the lock's stop token, and notifies the observer of the loss and its reason.
     void tell_of_loss(const std::stop_source& stop, loss_reason why) const noexcept {
-        const visit now{telling_};
+        const visit now{*this};
         std::stop_source{stop}.request_stop(); // (on a copy, because libc++'s request_stop() is not const)
         call(&observer::lost, why);
     }
@@ -65,13 +68,15 @@ private:
 
     class visit {
     public:
-        explicit visit(std::atomic<int>& count) noexcept
-            : count_{count} {
+        explicit visit(const notices& of) noexcept
+            : count_{of.telling_}
+            , outer_{std::exchange(innermost, &of)} {
             ++count_;
         }
         visit(const visit&) = delete;
         visit& operator=(const visit&) = delete;
         ~visit() {
+            innermost = outer_;
             if (process_.is_current()) { // otherwise forget_everything() has reset the count
                 --count_;
             }
@@ -79,8 +84,11 @@ private:
 
     private:
         std::atomic<int>& count_;
+        const notices* outer_;
         process_mark process_{};
     };
+
+    static inline thread_local const notices* innermost = nullptr; // whose callback this thread is running
 
     std::string_view key_;
     observer* to_;
