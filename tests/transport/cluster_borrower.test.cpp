@@ -494,7 +494,13 @@ TEST_F(ClusterBorrower, commands_whose_replies_are_read_later_deliver_a_kept_rel
 
 TEST_F(ClusterBorrower, many_kept_releases_get_a_tenth_of_the_time_at_most) {
     master = 5;
-    servers[5].answer = [](const test::resp::argv&) { return "-TRYAGAIN the slot is moving\r\n"; };
+    lease_clock::duration next_takes{};
+    servers[5].answer = [&](const test::resp::argv& words) {
+        if (words[0] == "DEL") {
+            test::waiting_clock::time += std::exchange(next_takes, {});
+        }
+        return "-TRYAGAIN the slot is moving\r\n";
+    };
     for (int i = 0; i < 101; ++i) {
         lock.entrust(del, no_deadline, ec);
     }
@@ -504,14 +510,15 @@ TEST_F(ClusterBorrower, many_kept_releases_get_a_tenth_of_the_time_at_most) {
         lock.settle_releases(no_deadline);
         return servers[5].has_heard({"DEL", "k"});
     };
-    servers[5].while_sending = [] { test::waiting_clock::time += 100ms; };
+    next_takes = 100ms;
     EXPECT_TRUE(sends_after(1s));
     EXPECT_FALSE(sends_after(899ms));
     EXPECT_TRUE(sends_after(1ms));
-    servers[5].while_sending = [] { test::waiting_clock::time += 1min; }; // the process is paused
+    next_takes = 1min; // the process is paused
     EXPECT_TRUE(sends_after(1s));
     EXPECT_FALSE(sends_after(999ms));
     EXPECT_TRUE(sends_after(1ms));
+    servers[5].answer = servers[0].answer; // for the last try of the connection's destructor
 }
 
 TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {
@@ -523,6 +530,22 @@ TEST_F(ClusterBorrower, leaves_a_master_that_is_cut_off_from_its_cluster) {
     lock.entrust(del, no_deadline, ec);
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"})) << "no other command may follow";
     EXPECT_TRUE(is_served());
+}
+
+TEST_F(ClusterBorrower, finds_the_next_master_even_if_most_nodes_are_cut_off) {
+    ASSERT_TRUE(is_served());
+    const auto cut_off = [old_map = servers[0].answer({"CLUSTER"})](const test::resp::argv& words) {
+        return words[0] == "CLUSTER" ? old_map : "-CLUSTERDOWN The cluster is down\r\n";
+    };
+    for (auto& each : std::span{servers}.first(5)) {
+        each.answer = cut_off;
+    }
+    master = 5;
+    std::size_t tries = 1;
+    while (!is_served() && tries <= servers.size()) {
+        ++tries;
+    }
+    EXPECT_LE(tries, servers.size());
 }
 
 TEST_F(ClusterBorrower, leaves_a_master_that_was_replaced_and_only_misses_its_replicas) {

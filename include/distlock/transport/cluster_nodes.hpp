@@ -287,9 +287,8 @@ private:
             learn(found.ranges);
             failure_.reset();
             if (before == nullptr || masters_[slot] == before) {
-                // That node may be cut off, and out of date. So a majority takes turns; those that have failed stay at the end.
-                std::rotate(sources_.begin(), sources_.begin() + 1,
-                            sources_.begin() + (std::ssize(sources_) - departed_) / 2 + 1);
+                // That node may be cut off, and out of date. So may most others: a failover only needs most masters. So all take turns.
+                std::rotate(sources_.begin(), sources_.begin() + 1, sources_.end() - departed_);
             }
         }
         ++searches_;
