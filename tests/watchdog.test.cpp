@@ -67,6 +67,46 @@ TEST(Watchdog, in_a_forked_child_where_it_cannot_work_the_lock_fails_before_it_a
               0);
 }
 
+TEST(Watchdog, its_thread_ends_in_a_child_that_returns_from_a_callback) {
+    struct forks_once : observer {
+        struct at_end_of_thread {
+            ~at_end_of_thread() {
+                if (is_child) {
+                    ::_exit(0);
+                }
+            }
+            bool is_child = false;
+        };
+        void renewed(std::string_view, duration) override {
+            thread_local at_end_of_thread mine;
+            if (mine.is_child) {
+                ::_exit(1);
+            }
+            if (child == -1 && may_fork) {
+                child = ::fork();
+                mine.is_child = child == 0;
+            }
+        }
+        void lost(std::string_view, loss_reason) override {
+            if (child == 0) {
+                ::_exit(2);
+            }
+        }
+        std::atomic<bool> may_fork{false};
+        std::atomic<::pid_t> child{-1};
+    } callback;
+    forgetful redis;
+    curious dogs;
+    watchdog<curious> dog{dogs};
+    redis_lock lock{redis, "k", {.ttl = 3s, .watchdog = &dog, .observe = &callback}};
+    lock.lock();
+    callback.may_fork = true; // this thread allocates nothing from now on, see in_a_fork()
+    ASSERT_TRUE(eventually([&] { return callback.child > 0; }));
+    int status = -1;
+    ::waitpid(callback.child, &status, 0);
+    EXPECT_EQ(status, 0);
+}
+
 TEST(Watchdog, counts_what_it_could_not_renew) {
     forgetful redis;
     forgetful dogs;
