@@ -331,6 +331,21 @@ TEST_F(Release, the_destructor_repeats_a_failed_release_with_the_scripts_text) {
     redis.expect(del(same_as(token))).answers(yes());
 }
 
+TEST_F(Release, the_destructor_tries_a_refused_release_twice_if_the_idle_stream_was_closed) {
+    scripted_connection other;
+    {
+        blocking_lock scoped{other, "k", {.ttl = 10s}};
+        other.expect(set(capture(token2)));
+        scoped.lock();
+        other.expect(del(same_as(token2))).answers(reply::error("NOREPLICAS not now"));
+        scoped.unlock();
+        other.expect_any("EVAL").fails(errc::unknown_outcome);
+        other.expect_any("EVAL").fails(errc::unknown_outcome);
+    }
+    other.expect_done();
+    redis.expect(del(same_as(token))).answers(yes());
+}
+
 // ---- deadlines
 
 // As in an acquisition, the server gets a useful time to reply even if the caller does not want to wait.
