@@ -415,6 +415,14 @@ TEST_F(ClusterBorrower, calls_that_last_less_than_four_round_trips_follow_a_fail
     EXPECT_LE(failures, 3);
 }
 
+TEST_F(ClusterBorrower, a_command_that_outlives_the_first_attempt_to_connect_asks_for_the_slot_map_during_the_second) {
+    master = 4;
+    servers[4].connecting = stream::progress::pending;
+    lock.execute(del, test::waiting_clock::now() + 400ms, ec);
+    servers[4].while_connecting = [&] { master = 5; };
+    EXPECT_LE(test::time_taken_by([&] { EXPECT_TRUE(is_served()); }), 1100ms);
+}
+
 /// The master has failed to accept a connection.
 class ClusterBorrowerConnectingAgain : public ClusterBorrower {
 protected:

@@ -48,7 +48,7 @@ public:
     reply execute(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         return follow(argv, deadline, obeyed(), ec, [&](server& to, time_point until) {
             const auto asked = to.ask(argv, until);
-            return to.finish(asked, !to.has_failed() || reconnects(to, asked, until) ? until : time_point{}, ec);
+            return to.finish(asked, to.is_open() || connects(to, asked, until) ? until : time_point{}, ec);
         });
     }
     reply await(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
@@ -233,15 +233,18 @@ private:
         return !is_refused(execute(release, until, ec)) && !ec;
     }
 
-    /// Connects to a node that has failed, which can take seconds with TLS. Returns false if `asked` still waits for that at the deadline, when a
-    /// stop is requested, or when its slot has got another master.
-    bool reconnects(server& to, const typename server::handle& asked, time_point deadline) {
+    /// Connects if necessary, which can take seconds with TLS. Once an attempt has failed, also asks for the slot map meanwhile. Returns false if
+    /// `asked` still waits for a connection at the deadline, when a stop is requested, or when its slot has got another master.
+    bool connects(server& to, const typename server::handle& asked, time_point deadline) {
         constexpr std::chrono::milliseconds between_looks{500};
         constexpr std::chrono::milliseconds look{50}; // a handshake waits meanwhile; the next look finds a later answer
         const auto* const master = here().last_master_of(last_slot_);
         while (!to.wait_until_sent(asked, std::min(deadline, Clock::now() + between_looks))) {
             if (Clock::now() >= deadline || obeyed().stop_requested()) {
                 return false;
+            }
+            if (!to.has_failed()) {
+                continue;
             }
             if (master != nullptr) {
                 here().suspect(*master);
