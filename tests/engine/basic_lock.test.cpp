@@ -169,6 +169,20 @@ TEST_F(BasicLock, locking_waits_for_another_threads_callback) {
     EXPECT_TRUE(observed.owns_lock());
 }
 
+TEST_F(BasicLock, unlock_waits_for_another_threads_notice_of_the_grant) {
+    struct on_grant : observer {
+        void acquired(std::string_view, duration, std::uint64_t) override { what(); }
+        std::function<void()> what;
+    } callback;
+    blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
+    callback.what = [&] { second.start([&] { observed.unlock(); }); };
+    redis.expect(set(capture(token)));
+    expect_release();
+    observed.lock();
+    EXPECT_TRUE(second.had_to_wait());
+    EXPECT_FALSE(observed.owns_lock());
+}
+
 // The first one may be waiting for a mutex that the second one holds.
 TEST_F(BasicLock, a_callback_waits_for_another_threads_callback_for_200_ms_at_most) {
     struct two_callbacks : observer {
