@@ -34,6 +34,9 @@ namespace distlock {
 /// Any call that talks to the server, unlock() included, empties the thread's OpenSSL error queue, because SSL_get_error(3) needs that. If you use
 /// OpenSSL yourself, read its errors before a lock goes out of scope.
 ///
+/// While a server loads its data, each waiting connection connects anew about five times a second, because its address may lead to another server by
+/// then. Each handshake takes a millisecond or two from the thread that loads, so dozens of clients slow a restart down, and a hundred may stall it.
+///
 /// This keeps OpenSSL from cleaning up at exit(), unless the program has used OpenSSL before. If yours does, begin it with
 /// `OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr)`, or destroy all locks and watchdogs before it exits. Otherwise a watchdog that is connecting
 /// during exit() can crash, and a global lock cannot connect for its release.
