@@ -88,7 +88,7 @@ TEST_F(MasterCheck, looks_for_a_late_answer_without_waiting_and_counts_from_its_
     EXPECT_EQ(after(490ms), "ask and wait;");
 }
 
-TEST_F(MasterCheck, only_the_first_attempt_after_a_pause_waits_longer_and_for_a_second_at_most) {
+TEST_F(MasterCheck, attempts_after_a_pause_wait_longer_but_for_a_second_in_all_until_one_answers) {
     answer = search_result::pending();
     const auto wait_before_attempt = [&](lease_clock::duration pause, lease_clock::duration time = 10s) {
         clock::time += pause;
@@ -98,9 +98,20 @@ TEST_F(MasterCheck, only_the_first_attempt_after_a_pause_waits_longer_and_for_a_
     takes_its_time = true;
     EXPECT_EQ(wait_before_attempt(499ms), 0ms);
     EXPECT_EQ(wait_before_attempt(1ms), 100ms);
-    EXPECT_EQ(wait_before_attempt(500ms), 1s);
+    EXPECT_EQ(wait_before_attempt(500ms, 700ms), 350ms) << "half of its time";
+    EXPECT_EQ(wait_before_attempt(500ms), 550ms);
     EXPECT_EQ(wait_before_attempt(0ms), 0ms);
-    EXPECT_EQ(wait_before_attempt(500ms, 700ms), 350ms);
+    EXPECT_EQ(wait_before_attempt(500ms), 100ms);
+    for (const bool logs_in : {false, true}) {
+        if (logs_in) {
+            check.note_login(clock::now());
+        } else {
+            answer = {endpoint{}};
+            after(500ms);
+            answer = search_result::pending();
+        }
+        EXPECT_EQ(wait_before_attempt(1s), 1s) << logs_in;
+    }
 }
 
 TEST_F(MasterCheck, a_login_makes_earlier_questions_void) {

@@ -249,6 +249,22 @@ TEST_P(DistantSentinels, nor_do_two_such_ones_if_the_caller_may_be_stopped) {
     EXPECT_EQ(who_answers_over(its), new_master);
 }
 
+TEST_P(DistantSentinels, after_a_wrong_answer_a_silent_one_gets_half_a_second_however_long_the_time_outs_are) {
+    auto how = options();
+    how.master.connect_timeout = how.sentinels.connect_timeout = 10s;
+    connection_type patient{{"redis://s:1", "redis://s:2", "redis://s:3"}, "mymaster", how};
+    connection_type::borrower its{patient};
+    its.obey(&never);
+    for (auto& each : sentinels) {
+        each.round_trip = {};
+    }
+    sentinels[1].is_silent = true;
+    name(new_master, sentinels.subspan(2));
+    at[old_master].connecting = stream::progress::failed;
+    EXPECT_EQ(who_answers_over(its), 0U);
+    EXPECT_LE(time_taken_by([&] { EXPECT_EQ(who_answers_over(its), new_master); }), 600ms);
+}
+
 TEST_P(DistantSentinels, an_old_answer_is_not_used_to_connect) {
     connect();
     redis.drop();

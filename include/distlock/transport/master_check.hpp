@@ -47,6 +47,7 @@ public:
         pending_ = nullptr;
         asks_others_ = false;
         no_waiting_until_ = {};
+        waited_in_vain_ = {};
         used_at_ = searched_at;
         doubted_since_ = time_point::min();
         check_at_ = searched_at + interval;
@@ -60,8 +61,8 @@ public:
     bool is_in_doubt() const noexcept { return Clock::now() < doubted_since_ + longest; }
 
     /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile. Returns true if we have to connect again.
-    /// After a pause, a command that `takes_a_lock` waits until one has answered or all have failed, for a second at most: the old master would
-    /// grant that lock to a second owner.
+    /// After a pause, a command that `takes_a_lock` waits until one has answered or all have failed: the old master would grant that lock to a
+    /// second owner. But silent sentinels only get a second of such waits in all.
     bool finds_another(lock& guard, time_point until, bool takes_a_lock = false) {
         const auto now = Clock::now();
         until = session_.source().halfway_to(until); // the command needs time too
@@ -71,7 +72,8 @@ public:
         if (now - std::exchange(used_at_, now) >= interval) {
             doubted_since_ = now;
         }
-        const auto doubt_lasts = takes_a_lock ? longest_before_attempt : longest;
+        const auto doubt_lasts =
+            std::max<lease_clock::duration>(longest, takes_a_lock ? longest_in_vain - waited_in_vain_ : longest);
         until = std::min(until, std::max(now + longest, doubted_since_ + doubt_lasts));
         for (bool goes_on = true; goes_on && Clock::now() < until;) {
             // One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
@@ -84,7 +86,6 @@ public:
             if (go_on(guard, step_ends, doubts)) {
                 return true;
             }
-            used_at_ = Clock::now(); // our own wait is no pause
             // An answer can make the next check due at once: it may be old, or may need a second opinion.
             goes_on = !pending_ || step_ends < until;
         }
@@ -94,7 +95,7 @@ public:
 private:
     static constexpr std::chrono::milliseconds interval{500};
     static constexpr std::chrono::milliseconds longest{100};
-    static constexpr std::chrono::seconds longest_before_attempt{1};
+    static constexpr std::chrono::seconds longest_in_vain{1};
 
     /// Begins a check or continues it. If the answer has not come by `until`, later callers look for it without waiting.
     bool go_on(lock& guard, time_point until, bool doubts) {
@@ -124,6 +125,10 @@ private:
         if (which != logins_) {
             return false;
         }
+        // Our own wait is no pause. And it counts once, however many threads wait.
+        const auto ended = Clock::now();
+        const auto waited = ended - std::exchange(used_at_, ended);
+        waited_in_vain_ = found.master ? lease_clock::duration{} : waited_in_vain_ + waited;
         if (found.is_pending) {
             pending_ = std::move(check);
             begun_at_ = begun_at;
@@ -169,6 +174,7 @@ private:
     time_point used_at_{};                         // when the connection was last used
     time_point doubted_since_ = time_point::min(); // the end of a pause, until a sentinel has answered
     time_point no_waiting_until_{};                // so that silent sentinels seldom hold up a command
+    lease_clock::duration waited_in_vain_{};       // since their last answer
 };
 
 } // namespace distlock::detail
