@@ -10,6 +10,7 @@
 #include <atomic>
 #include <chrono>
 #include <csignal>
+#include <cstdlib>
 #include <memory>
 #include <optional>
 #include <span>
@@ -67,28 +68,17 @@ TEST(Watchdog, in_a_forked_child_where_it_cannot_work_the_lock_fails_before_it_a
               0);
 }
 
-TEST(Watchdog, its_thread_ends_in_a_child_that_returns_from_a_callback) {
+TEST(Watchdog, a_child_that_returns_from_a_callback_ends_without_exit_handlers) {
     struct forks_once : observer {
-        struct at_end_of_thread {
-            ~at_end_of_thread() {
-                if (is_child) {
-                    ::_exit(0);
-                }
-            }
-            bool is_child = false;
-        };
         void renewed(std::string_view, duration) override {
-            thread_local at_end_of_thread mine;
-            if (mine.is_child) {
-                ::_exit(1);
-            }
+            end_child();
             if (child == -1 && may_fork) {
                 child = ::fork();
-                mine.is_child = child == 0;
             }
         }
-        void lost(std::string_view, loss_reason) override {
-            if (child == 0) {
+        void lost(std::string_view, loss_reason) override { end_child(); }
+        void end_child() const {
+            if (child == 0) { // it has gone on as a watchdog
                 ::_exit(2);
             }
         }
@@ -104,7 +94,7 @@ TEST(Watchdog, its_thread_ends_in_a_child_that_returns_from_a_callback) {
     ASSERT_TRUE(eventually([&] { return callback.child > 0; }));
     int status = -1;
     ::waitpid(callback.child, &status, 0);
-    EXPECT_EQ(status, 0);
+    EXPECT_EQ(WEXITSTATUS(status), EXIT_FAILURE);
 }
 
 TEST(Watchdog, counts_what_it_could_not_renew) {

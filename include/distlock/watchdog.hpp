@@ -15,6 +15,7 @@
 #include <atomic>
 #include <chrono>
 #include <concepts>
+#include <cstdlib>
 #include <memory>
 #include <system_error>
 #include <utility>
@@ -110,18 +111,25 @@ private:
         typename Clock::thread thread = start();
 
     private:
+        void run() {
+            rounds.run();
+            // A callback has forked, and this is the child's only thread. Its end would run the parent's exit handlers, and flush its buffers.
+            if (!detail::is_event_loop<Clock> && !process.is_current()) {
+                std::_Exit(EXIT_FAILURE);
+            }
+        }
         typename Clock::thread start() {
             if constexpr (detail::runs_function<typename Clock::thread>) {
                 return typename Clock::thread{[](void* self) -> void* {
                                                   if constexpr (std::same_as<Clock, lease_clock>) {
                                                       detail::keeps_deadlines = true;
                                                   }
-                                                  static_cast<core*>(self)->rounds.run();
+                                                  static_cast<core*>(self)->run();
                                                   return nullptr;
                                               },
                                               this};
             } else {
-                return typename Clock::thread{[this] { rounds.run(); }};
+                return typename Clock::thread{[this] { run(); }};
             }
         }
     };
