@@ -17,9 +17,11 @@ namespace distlock {
 /// Exceptions are ignored. Do not destroy the lock from here. (exit() does that to a static lock.) Nor lock a
 /// process_lock or recursive_lock that wraps it: that hold would never be released.
 ///
-/// A member may use the lock, or another one. That may call further members, so a mutex that it holds meanwhile has to be recursive; and other code
-/// must not hold that mutex while it uses the lock. A member's call waits for another thread's call on the lock. But two callbacks might wait for each
-/// other. So once another callback of that lock has run for 0.2 s meanwhile, the call fails with errc::invalid_argument, and unlock() does nothing.
+/// A member may use this lock or another one, and so cause further callbacks. If your observer has a mutex, make it recursive, and do not hold it
+/// while you use the lock from outside a callback.
+///
+/// A member's call on a lock waits for another thread's call on it. If that thread runs a callback too, the two may be waiting for each other. So
+/// the wait ends after 3 s: the call fails with errc::invalid_argument, and unlock() leaves the lock held. The same goes for any call during acquired().
 ///
 /// A lock's destructor waits for a member that is running. So a member must not wait for anything that a thread holds while it destroys the lock.
 class observer {

@@ -183,8 +183,33 @@ TEST_F(BasicLock, unlock_waits_for_another_threads_notice_of_the_grant) {
     EXPECT_FALSE(observed.owns_lock());
 }
 
+// The notice may be waiting for a mutex that the caller holds.
+TEST_F(BasicLock, a_call_waits_for_the_notice_of_the_grant_for_three_seconds_at_most) {
+    struct on_grant : observer {
+        void acquired(std::string_view, duration, std::uint64_t) override { what(); }
+        std::function<void()> what;
+    } callback;
+    blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
+    std::jthread caller;
+    std::atomic<bool> has_returned{false};
+    callback.what = [&] {
+        caller = std::jthread{[&] {
+            observed.release(ec);
+            has_returned = true;
+        }};
+        EXPECT_TRUE(eventually([&] { return has_returned.load(); }));
+    };
+    redis.expect(set(capture(token)));
+    expect_release();
+    const auto begun = manual_clock::now();
+    observed.lock();
+    caller.join();
+    EXPECT_EQ(manual_clock::now() - begun, 3s);
+    EXPECT_EQ(ec, errc::invalid_argument);
+}
+
 // The first one may be waiting for a mutex that the second one holds.
-TEST_F(BasicLock, a_callback_waits_for_another_threads_callback_for_200_ms_at_most) {
+TEST_F(BasicLock, a_callback_waits_for_another_threads_callback_for_three_seconds_at_most) {
     struct two_callbacks : observer {
         void renewed(std::string_view, duration) override { in_extend(); }
         void lost(std::string_view, loss_reason) override { on_loss(); }
@@ -196,7 +221,7 @@ TEST_F(BasicLock, a_callback_waits_for_another_threads_callback_for_200_ms_at_mo
     callbacks.on_loss = [&] {
         const auto begun = manual_clock::now();
         observed.release(ec);
-        EXPECT_EQ(manual_clock::now() - begun, 200ms);
+        EXPECT_EQ(manual_clock::now() - begun, 3s);
         has_returned = true;
     };
     std::jthread finds_the_loss;
