@@ -17,7 +17,7 @@ namespace distlock {
 /// What a server needs for a login.
 struct credentials {
     std::string user{};     ///< empty: the server's default user
-    std::string password{}; ///< empty: no login
+    std::string password{}; ///< empty: no login, unless there is a user
 };
 
 /// Where a server is and how to log in, for any transport.
@@ -27,7 +27,7 @@ struct endpoint {
     /// The path of a Unix socket. If it is not empty, host and port are ignored.
     std::string path{};
     std::string user{};     ///< empty: the server's default user
-    std::string password{}; ///< empty: no login
+    std::string password{}; ///< empty: no login, unless there is a user
     int database = 0;       ///< for SELECT
     bool tls = false;       ///< rediss://
 
