@@ -18,9 +18,9 @@ namespace {
 /// A thread that uses a lock in the middle of another thread's call.
 class interfering_thread {
 public:
-    /// Returns when `call` has returned or sleeps. Its sleep lasts until had_to_wait().
-    void start(std::function<void()> call) {
-        manual_clock::at(manual_clock::elapsed() + 1ns, [this] {
+    /// Returns when `call` has returned or has slept for `time`. Its sleep lasts until had_to_wait().
+    void start(std::function<void()> call, lease_clock::duration time = 1ns) {
+        manual_clock::at(manual_clock::elapsed() + time, [this] {
             sleeps_ = true;
             EXPECT_TRUE(eventually([this] { return may_go_on_.load(); }));
         });
@@ -142,8 +142,8 @@ TEST_F(BasicLock, locking_is_refused_during_another_threads_call) {
     expect_release();
 }
 
-TEST_F(BasicLock, unlock_waits_for_another_threads_call) {
-    expect_adoption().meanwhile([this] { second.start([this] { lock.unlock(); }); });
+TEST_F(BasicLock, unlock_waits_for_another_threads_call_however_long_that_takes) {
+    expect_adoption().meanwhile([this] { second.start([this] { lock.unlock(); }, 4s); });
     expect_release();
     EXPECT_TRUE(lock.adopt("t"));
     EXPECT_TRUE(second.had_to_wait());
