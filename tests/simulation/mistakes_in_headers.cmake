@@ -151,8 +151,8 @@ mistake(demoted_master_is_kept redis_lock_over_sentinels engine/exchange.hpp "if
         "if (!ec && !PLANTED(demoted_master_is_kept) && has_remedy(answer, protocol::remedy::reconnect)) {")
 mistake(demoted_master_is_kept "" transport/conversation.hpp "server_is_ = std::max(server_is_, fit::wrong);"
         "if (!PLANTED(demoted_master_is_kept)) { @TEXT@ }")
-mistake(demoted_master_is_kept "" transport/master_check.hpp "if (until <= now) {"
-        "if (until <= now || PLANTED(demoted_master_is_kept)) {")
+mistake(demoted_master_is_kept "" transport/master_check.hpp "now < until; now = Clock::now()) {"
+        "now < until && !PLANTED(demoted_master_is_kept); now = Clock::now()) {")
 
 # Replicas.
 mistake(wait_ignored replicated_lock engine/acquirer.hpp "count < options_.replicas)"

@@ -5,6 +5,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <chrono>
 #include <functional>
 #include <memory>
@@ -26,8 +27,9 @@ protected:
                 log += std::exchange(is_new, false) ? was_wrong ? "ask others" : "ask" : "look";
                 log += until > clock::now() ? " and wait;" : ";";
                 test::run_step(meanwhile);
-                clock::time = takes_its_time ? until : clock::now();
-                return was_wrong ? answer_of_others : answer;
+                const auto& found = was_wrong ? answer_of_others : answer;
+                clock::time = found.is_pending ? std::max(clock::now(), until) : clock::now();
+                return found;
             },
             "mymaster");
         check.note_login(clock::now());
@@ -39,6 +41,12 @@ protected:
         has_moved = check.finds_another(guard, clock::now() + 1s);
         return std::exchange(log, {});
     }
+    /// Returns how long an attempt waits for them, if it comes after this pause and has this much time.
+    lease_clock::duration wait_before_attempt(lease_clock::duration pause, lease_clock::duration time = 10s) {
+        clock::time += pause;
+        master_check<clock>::lock guard{mutex};
+        return test::time_taken_by([&] { has_moved = check.finds_another(guard, clock::now() + time, true); });
+    }
 
     test::fake_server there;
     session to{{}, {}, std::make_shared<test::fake_source>(there)};
@@ -48,7 +56,6 @@ protected:
     search_result answer_of_others{endpoint{}};
     std::function<void()> meanwhile;
     std::string log;
-    bool takes_its_time = false;
     bool has_moved = false;
 };
 
@@ -82,20 +89,16 @@ TEST_F(MasterCheck, looks_for_a_late_answer_without_waiting_and_counts_from_its_
     answer = search_result::pending();
     after(499ms);
     EXPECT_EQ(after(1ms), "ask and wait;");
+    EXPECT_EQ(after(0ms), "look;") << "100 ms after the question";
     EXPECT_EQ(after(9ms), "");
     answer = {endpoint{}};
     EXPECT_EQ(after(1ms), "look;");
-    EXPECT_EQ(after(490ms), "ask and wait;");
+    EXPECT_EQ(after(389ms), "");
+    EXPECT_EQ(after(1ms), "ask and wait;");
 }
 
 TEST_F(MasterCheck, attempts_after_a_pause_wait_longer_but_for_a_second_in_all_until_one_answers) {
     answer = search_result::pending();
-    const auto wait_before_attempt = [&](lease_clock::duration pause, lease_clock::duration time = 10s) {
-        clock::time += pause;
-        master_check<clock>::lock guard{mutex};
-        return test::time_taken_by([&] { check.finds_another(guard, clock::now() + time, true); });
-    };
-    takes_its_time = true;
     EXPECT_EQ(wait_before_attempt(499ms), 0ms);
     EXPECT_EQ(wait_before_attempt(1ms), 100ms);
     EXPECT_EQ(wait_before_attempt(500ms, 700ms), 350ms) << "half of its time";
@@ -112,6 +115,29 @@ TEST_F(MasterCheck, attempts_after_a_pause_wait_longer_but_for_a_second_in_all_u
         }
         EXPECT_EQ(wait_before_attempt(1s), 1s) << logs_in;
     }
+}
+
+TEST_F(MasterCheck, a_pause_during_the_wait_is_not_blamed_on_the_sentinels) {
+    answer = search_result::pending();
+    meanwhile = [] { clock::time += 3s; };
+    EXPECT_EQ(wait_before_attempt(500ms), 3s + 1s);
+}
+
+TEST_F(MasterCheck, a_pause_that_uses_up_one_attempts_time_makes_the_next_one_wait) {
+    answer = search_result::pending();
+    meanwhile = [] { clock::time += 6s; };
+    EXPECT_EQ(wait_before_attempt(500ms), 6s);
+    EXPECT_EQ(wait_before_attempt(0ms), 900ms);
+}
+
+TEST_F(MasterCheck, an_answer_from_before_a_pause_is_not_trusted) {
+    after(499ms);
+    meanwhile = [&] {
+        clock::time += 3s;
+        meanwhile = [&] { answer = {endpoint{.port = 1}}; };
+    };
+    wait_before_attempt(1ms);
+    EXPECT_TRUE(has_moved);
 }
 
 TEST_F(MasterCheck, a_login_makes_earlier_questions_void) {

@@ -64,30 +64,25 @@ public:
     /// After a pause, a command that `takes_a_lock` waits until one has answered or all have failed: the old master would grant that lock to a
     /// second owner. But silent sentinels only get a second of such waits in all.
     bool finds_another(lock& guard, time_point until, bool takes_a_lock = false) {
-        const auto now = Clock::now();
         until = session_.source().halfway_to(until); // the command needs time too
-        if (until <= now) {
-            return false;
-        }
-        if (now - std::exchange(used_at_, now) >= interval) {
-            doubted_since_ = now;
-        }
         const auto doubt_lasts =
             std::max<lease_clock::duration>(longest, takes_a_lock ? longest_in_vain - waited_in_vain_ : longest);
-        until = std::min(until, std::max(now + longest, doubted_since_ + doubt_lasts));
-        for (bool goes_on = true; goes_on && Clock::now() < until;) {
+        auto enough = Clock::now() + longest;
+        for (auto now = Clock::now(); now < until; now = Clock::now()) {
+            if (now - std::exchange(used_at_, now) >= interval) { // the pause may also fall between two steps
+                doubted_since_ = now;
+            }
             // One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
-            const bool doubts = Clock::now() < doubted_since_ + doubt_lasts;
-            if (!doubts && Clock::now() < check_at_) {
+            // An answer can make the next check due at once: it may be old, or may need a second opinion.
+            const bool doubts = now < doubted_since_ + doubt_lasts;
+            enough = std::max(enough, doubted_since_ + doubt_lasts);
+            if (now >= enough || (!doubts && now < check_at_)) {
                 break;
             }
             // A long wait goes in steps, because the first sentinel gets half of each, and it may hang.
-            const auto step_ends = std::min(until, Clock::now() + longest);
-            if (go_on(guard, step_ends, doubts)) {
+            if (go_on(guard, std::min({until, enough, now + longest}), doubts)) {
                 return true;
             }
-            // An answer can make the next check due at once: it may be old, or may need a second opinion.
-            goes_on = !pending_ || step_ends < until;
         }
         return false;
     }
@@ -108,9 +103,10 @@ private:
             begun_at_ = now;
         }
         check_at_ = now + interval;
-        const bool waits = doubts || now >= no_waiting_until_;
-        if (waits) {
+        if (doubts || now >= no_waiting_until_) {
             no_waiting_until_ = now + seldom; // unless a sentinel answers
+        } else {
+            until = now;
         }
         const auto which = logins_;
         const auto begun_at = begun_at_; // another thread may begin a check meanwhile
@@ -120,13 +116,13 @@ private:
             const unlocked meanwhile{guard};
             std::string why;
             bool is_refused = false;
-            found = check(asks_others, waits ? until : now, why, is_refused);
+            found = check(asks_others, until, why, is_refused);
         }
         if (which != logins_) {
             return false;
         }
-        // Our own wait is no pause. And it counts once, however many threads wait.
-        const auto ended = Clock::now();
+        // Our own wait is no pause, but the time beyond `until` is: the process was stopped. A wait counts once, however many threads wait.
+        const auto ended = std::max(used_at_, std::min(Clock::now(), until));
         const auto waited = ended - std::exchange(used_at_, ended);
         waited_in_vain_ = found.master ? lease_clock::duration{} : waited_in_vain_ + waited;
         if (found.is_pending) {
