@@ -35,7 +35,9 @@ namespace asio = boost::asio;
 #include <cstdint>
 #include <deque>
 #include <exception>
+#include <fstream>
 #include <functional>
+#include <iterator>
 #include <memory>
 #include <optional>
 #include <random>
@@ -232,6 +234,41 @@ TEST_F(asio_test, AllOperationsThatAreReadyRunInOneRoundOfTheLoop) {
     other_work();
     run();
     EXPECT_LT(rounds, 10);
+}
+
+// Each stack takes two memory mappings, of which Linux allows 65,530.
+TEST_F(asio_test, WhatIsQueuedBehindAWaitingLockTakesNoStack) {
+    const auto mappings = [] {
+        std::ifstream all{"/proc/self/maps"};
+        return std::count(std::istreambuf_iterator<char>{all}, {}, '\n');
+    };
+    constexpr int many = 1000;
+    asio_lock owner{redis, "k"};
+    std::deque<asio_lock> waiters;
+    int open = 0;
+    const auto counted = [&] {
+        ++open;
+        return [&](auto... /*results*/) { --open; };
+    };
+    run([&]() -> task {
+        co_await owner.async_lock();
+        const auto before = mappings();
+        for (int i = 0; i < many; ++i) {
+            auto& each = waiters.emplace_back(redis, "k");
+            each.async_lock(counted());
+            each.async_extend(1s, counted());
+            each.async_lost(counted());
+            each.unlock();
+            each.async_release(counted());
+        }
+        co_await owner.async_extend(1min); // jobs begin in order, so the others have begun
+        EXPECT_EQ(open, 4 * many);
+        EXPECT_LT(mappings() - before, many);
+        waiters.clear();
+        owner.unlock();
+    });
+    EXPECT_EQ(open, 0);
+    EXPECT_FALSE(has("k"));
 }
 
 TEST(asio_stack, RunsWithTheSignalMaskThatItsThreadHasNow) {

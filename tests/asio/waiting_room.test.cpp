@@ -93,19 +93,6 @@ TEST_F(WaitingRoom, after_one_whose_time_was_over_it_is_the_turn_of_who_has_most
     EXPECT_EQ(asked, "acbde");
 }
 
-// The job that has cancelled it may be waiting for its end, on a stack of its own. Thousands of such jobs must not all begin first.
-TEST_F(WaitingRoom, a_cancelled_waiter_leaves_before_other_jobs_begin) {
-    std::stop_source cancel;
-    enter("a", std::nullopt, [&] {
-        stop = cancel.get_token();
-        enter("b", std::nullopt);
-        loop.start([&] { cancel.request_stop(); });
-        loop.start([&] { asked += " and another job"; });
-        loop.run();
-    });
-    EXPECT_EQ(asked, "ab and another job");
-}
-
 // A search for the one with most time after each of them would take quadratic time.
 TEST_F(WaitingRoom, waiters_that_are_cancelled_together_leave_in_order) {
     std::stop_source cancel;

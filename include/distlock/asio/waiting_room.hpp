@@ -72,9 +72,7 @@ public:
         who->since = on_.now();
         const auto leave = [this, which = std::weak_ptr{who}] {
             if (auto it = which.lock()) { // else this object may be gone too
-                // The job that has cancelled it may be waiting for its end. Thousands of those would each take a stack.
-                const bool is_urgent = it->stop.stop_requested();
-                on_.start([this, it = std::move(it)] { ask_early(it); }, is_urgent);
+                on_.start([this, it = std::move(it)] { ask_early(it); });
             }
         };
         if (who->deadline) {

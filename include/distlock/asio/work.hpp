@@ -5,6 +5,7 @@
 #include "distlock/asio/fibers.hpp"
 #include "distlock/asio/operation.hpp"
 #include "distlock/asio/server.hpp"
+#include "distlock/asio/turns.hpp"
 #include "distlock/asio/waiting_room.hpp"
 #include "distlock/clock.hpp"
 #include "distlock/detail/fork.hpp"
@@ -86,7 +87,7 @@ struct asio_state {
     std::string asks_for;   // the first key, behind the options that decide when the lock counts or is given up
     const std::string keys; // all of them
     engine lock;
-    fiber_clock::monitor turn{};            // held by the operation that is running
+    turns turn{*server->on};
     fiber_clock::monitor lease{};           // notified when the lease is released or its end changes
     std::atomic<std::uint64_t> attempts{0}; // the last one has the present lease, if there is one
     std::stop_source gone{};                // stopped when the program destroys its lock object
@@ -100,7 +101,7 @@ struct asio_work {
     using handle = std::shared_ptr<state>;
     template <class... Results>
     using started = std::shared_ptr<operation<Results...>>;
-    /// Runs on a fiber, and finishes the operation that it is given. The type does not depend on the completion
+    /// Runs on a fiber when it has the turn. Ends the turn, and finishes the operation that it is given. The type does not depend on the completion
     /// token, so that it is compiled only once.
     template <class... Results>
     using body = std::function<void(const handle&, const started<Results...>&)>;
@@ -123,14 +124,13 @@ struct asio_work {
         its->server->on->start([its, op, what] {
             op->end_with(its->gone.get_token());
             op->end_with_context();
-            what(its, op);
+            its->turn.take([its, op, what] { what(its, op); });
         });
     }
 
     template <class... Results>
     static body<Results...> acquiring(const wait_limit& limit) {
         return [limit](const handle& its, const started<Results...>& op) {
-            its->turn.lock();
             using waiter = waiting_room<fibers>::waiter;
             const auto ask = [its, op, limit](const waiter& me, const failure* others) {
                 const auto work = [&](std::error_code& ec) {
@@ -164,7 +164,6 @@ struct asio_work {
 
     static body<release_outcome> releasing(state& the_lock) {
         return [known = the_lock.seen->forget()](const handle& its, const started<release_outcome>& op) {
-            its->turn.lock();
             conclude<release_outcome>(its, *op, [&its, known](std::error_code& ec) {
                 if (its->attempts != known) {
                     its->lock.give_back(); // release() below returns its outcome
@@ -178,7 +177,6 @@ struct asio_work {
 
     static body<bool> extending(std::chrono::milliseconds ttl) {
         return [ttl](const handle& its, const started<bool>& op) {
-            its->turn.lock();
             conclude<bool>(its, *op, [&](std::error_code& ec) {
                 its->lease.notify_all(); // an extension may shorten the lease before it is answered
                 const bool is_ours = its->lock.extend(ttl, ec);
@@ -190,7 +188,7 @@ struct asio_work {
 
     static body<loss_reason> losing() {
         return [](const handle& its, const started<loss_reason>& op) {
-            std::unique_lock turn{its->turn};
+            std::unique_lock turn{its->turn, std::adopt_lock};
             const auto attempt = its->attempts.load();
             const bool was_held = its->lock.owns_lock();
             const auto call = [&me = *fiber::current()] { me.call(); };
@@ -222,8 +220,10 @@ struct asio_work {
                 if (for_good) {
                     its->gone.request_stop(); // ends the operations that are running
                 }
-                const std::lock_guard turn{its->turn};
-                release(*its, known);
+                its->turn.take([its, known] {
+                    const std::lock_guard turn{its->turn, std::adopt_lock};
+                    release(*its, known);
+                });
             });
         } catch (...) { // out of memory: the key stays until its ttl ends
         }
@@ -234,6 +234,15 @@ private:
     static void release(state& its, std::uint64_t known) {
         its.attempts == known ? its.lock.unlock() : its.lock.give_back();
         its.lease.notify_all();
+    }
+
+    /// Gives back the lease of this attempt, which the program has cancelled. Ends the turn.
+    static void undo(state& its, std::uint64_t attempt) {
+        const std::lock_guard turn{its.turn, std::adopt_lock};
+        if (its.attempts == attempt) { // else the program has locked again
+            ++its.attempts;
+            release(its, 0);
+        }
     }
 
     /// Runs `work` and passes its result to the program. If `others` is set, the operation fails like another one
@@ -256,11 +265,7 @@ private:
         if (is_new) {
             op.undo_with([which = std::weak_ptr<state>{its}, attempt] {
                 if (const auto found = which.lock()) {
-                    const std::lock_guard again{found->turn};
-                    if (found->attempts == attempt) { // else the program has locked again
-                        ++found->attempts;
-                        release(*found, 0);
-                    }
+                    found->turn.take([found, attempt] { undo(*found, attempt); });
                 }
             });
         }
