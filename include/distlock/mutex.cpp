@@ -32,6 +32,7 @@
 #endif
 
 #include <algorithm>
+#include <atomic>
 #include <cerrno>
 #include <chrono>
 #include <cstddef>
@@ -95,7 +96,7 @@ struct server_over final : shared_server, std::enable_shared_from_this<server_ov
     watchdog<Conn> renews{*conn};
 };
 
-/// The mutex whose on_loss this thread is running.
+/// The mutex whose on_loss this thread is running, until that destroys it.
 thread_local const distlock_mutex* told_of_loss = nullptr;
 /// This thread is in release(), whose result reports a loss. Its caller may hold something that on_loss needs.
 thread_local bool is_releasing = false;
@@ -113,17 +114,13 @@ public:
 
     bool lock(double seconds) override {
         auto& its = here_.get().shared;
-        const auto cancelled = from_->waits.get().get_token();
-        constexpr double years = 1e9; // longer waits never end, as with a std::timed_mutex
-        if (seconds == 0 && !cancelled.stop_requested()) {
-            return its.try_lock(); // so that an error names this call
+        const bool has_it = acquire(its, seconds);
+        if (is_destroyed_) { // nobody could unlock it
+            its.unlock();
+            throw std::system_error{errc::cancelled,
+                                    "lock " + detail::in_quotes(its.key()) + ": on_loss has destroyed the mutex"};
         }
-        if (!(seconds >= years)) {
-            // NaN becomes 0 too.
-            return its.try_lock_for(std::chrono::duration<double>{std::max(0.0, seconds)}, cancelled);
-        }
-        its.lock(cancelled);
-        return true;
+        return has_it;
     }
     void unlock() override { here_.get().shared.unlock(); }
     bool release() override {
@@ -190,6 +187,19 @@ private:
         process_lock<redis_lock<Conn>> shared{*lock};
     };
 
+    bool acquire(process_lock<redis_lock<Conn>>& its, double seconds) {
+        const auto cancelled = from_->waits.get().get_token();
+        constexpr double years = 1e9; // longer waits never end, as with a std::timed_mutex
+        if (seconds == 0 && !cancelled.stop_requested()) {
+            return its.try_lock(); // so that an error names this call
+        }
+        if (!(seconds >= years)) {
+            // NaN becomes 0 too.
+            return its.try_lock_for(std::chrono::duration<double>{std::max(0.0, seconds)}, cancelled);
+        }
+        its.lock(cancelled);
+        return true;
+    }
     lock_options options_for(const distlock_how& how) {
         return {.ttl = std::chrono::milliseconds{how.ttl_ms},
                 .fenced = how.fenced != 0,
@@ -199,17 +209,20 @@ private:
                 .observe = on_loss_ != nullptr ? this : nullptr};
     }
     void lost(std::string_view /*key*/, loss_reason why) override {
-        if (is_releasing) {
+        if (is_releasing || is_destroyed_) {
             return;
         }
         const auto* const before = std::exchange(told_of_loss, this);
         on_loss_(with_, static_cast<int>(why));
-        told_of_loss = before;
+        if (std::exchange(told_of_loss, before) == nullptr) {
+            is_destroyed_ = true;
+        }
     }
 
     std::shared_ptr<server_over<Conn>> from_;
     void (*on_loss_)(void* with, int why);
     void* with_;
+    std::atomic<bool> is_destroyed_{false}; // by on_loss, so with_ is gone
     detail::per_process<in_process> here_;
 };
 
@@ -384,7 +397,9 @@ distlock_mutex* distlock_make(const distlock_server* server, const char* key, st
 void distlock_free(distlock_mutex* mutex) noexcept {
     const detail::kept_errno callers;
     const not_cancelled here;
-    if (mutex != told_of_loss) { // else on_loss has called exit(), which destroys globals. This one is still in use
+    if (mutex == told_of_loss) { // on_loss deletes it, or calls exit(), which destroys globals. It is still in use
+        told_of_loss = nullptr;
+    } else {
         delete mutex;
     }
 }

@@ -289,6 +289,32 @@ void a_loss_can_end_the_mutex(const std::string& url) {
     EXPECT(status == 0);
 }
 
+void a_loss_can_end_the_mutex_inside_lock(const std::string& url) {
+    const int status = in_a_child([&] {
+        static distlock::server redis{url};
+        static distlock::mutex* its = nullptr;
+        static std::atomic<bool> is_stuck{false};
+        distlock::mutex_options how;
+        how.ttl = seconds{1};
+        how.on_loss = [](distlock::loss_reason) { // so that the owner notices the next loss first
+            is_stuck = true;
+            eventually([] { return !is_stuck; });
+        };
+        static distlock::mutex other{redis, "other", how};
+        how.ttl = seconds{2};
+        how.on_loss = [](distlock::loss_reason) { delete its; };
+        its = new distlock::mutex{redis, "ends", how};
+        other.lock();
+        its->lock();
+        ask("DEL other");
+        EXPECT(eventually([] { return is_stuck && ask("EXISTS ends") == 0; }));
+        expect_failure(__LINE__, distlock::errc::cancelled, {"\"ends\"", "destroyed"}, [] { its->lock(); });
+        is_stuck = false;
+        EXPECT(eventually([] { return ask("EXISTS ends") == 0; }));
+    });
+    EXPECT(status == 0);
+}
+
 void a_loss_can_end_the_program(const std::string& url) {
     const int status = in_a_child([&] {
         static distlock::server redis{url};
@@ -395,6 +421,7 @@ int main(int count, char** arguments) try {
     is_not_renewed_past_max_hold(redis);
     a_loss_is_told_and_numbers_grow(redis);
     a_loss_can_end_the_mutex(url);
+    a_loss_can_end_the_mutex_inside_lock(url);
     a_loss_can_end_the_program(url);
     errors_say_what_to_do(redis, url);
     what_goes_first_lets_nobody_in(redis, url);
