@@ -74,6 +74,9 @@ TEST(Watchdog, a_child_that_returns_from_a_callback_ends_without_exit_handlers) 
             end_child();
             if (child == -1 && may_fork) {
                 child = ::fork();
+                if (child == 0) {
+                    std::atexit([] { ::_exit(3); });
+                }
             }
         }
         void lost(std::string_view, loss_reason) override { end_child(); }

@@ -169,11 +169,13 @@ TEST_F(BasicLock, locking_waits_for_another_threads_callback) {
     EXPECT_TRUE(observed.owns_lock());
 }
 
+struct on_grant : observer {
+    void acquired(std::string_view, duration, std::uint64_t) override { what(); }
+    std::function<void()> what;
+};
+
 TEST_F(BasicLock, unlock_waits_for_another_threads_notice_of_the_grant) {
-    struct on_grant : observer {
-        void acquired(std::string_view, duration, std::uint64_t) override { what(); }
-        std::function<void()> what;
-    } callback;
+    on_grant callback;
     blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
     callback.what = [&] { second.start([&] { observed.unlock(); }); };
     redis.expect(set(capture(token)));
@@ -185,10 +187,7 @@ TEST_F(BasicLock, unlock_waits_for_another_threads_notice_of_the_grant) {
 
 // The notice may be waiting for a mutex that the caller holds.
 TEST_F(BasicLock, a_call_waits_for_the_notice_of_the_grant_for_three_seconds_at_most) {
-    struct on_grant : observer {
-        void acquired(std::string_view, duration, std::uint64_t) override { what(); }
-        std::function<void()> what;
-    } callback;
+    on_grant callback;
     blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
     std::jthread caller;
     std::atomic<bool> has_returned{false};
