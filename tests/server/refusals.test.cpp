@@ -7,6 +7,7 @@
 #include <distlock/inspect.hpp>
 #include <distlock/multi_lock.hpp>
 #include <distlock/protocol/server_errors.hpp>
+#include <distlock/read_write_lock.hpp>
 #include <distlock/redis_lock.hpp>
 #include <distlock/watchdog.hpp>
 
@@ -518,6 +519,20 @@ TEST_F(Refusals, ASortedSetOfChecksumsIsNotTakenForExpiredReaders) {
     EXPECT_FALSE(inspect(conn, "k", ec));
     EXPECT_EQ(ec, errc::refused);
     EXPECT_EQ(number({"ZCARD", "k"}), 2);
+    ask({"DEL", "k"});
+}
+
+// A rate limiter's set, which has random names and times in microseconds.
+TEST_F(Refusals, ASortedSetWithFinerTimesIsNotTakenForReaders) {
+    ask({"ZADD", "k", "1700000000000000", std::string(32, 'a')});
+    ask({"EXPIRE", "k", "3600"});
+    hiredis_connection conn{server().url_unix()};
+    std::error_code ec;
+    EXPECT_FALSE(read_write_lock(conn, "k").try_lock_shared(ec));
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_FALSE(inspect(conn, "k", ec));
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_LE(number({"TTL", "k"}), 3600);
     ask({"DEL", "k"});
 }
 

@@ -27,7 +27,7 @@ if type(held) == 'table' then
   local first = redis.pcall('zrange', KEYS[1], 0, 0, 'withscores')
   local one = (first[1] or ''):sub(1, 50):gsub('^released%.', '') .. '|'
   if one:find(('%x'):rep(32) .. '|') ~= 1 or redis.call('pttl', KEYS[1]) < 0 then return held end
-  if tonumber(first[2]) < (redis.pcall('time')[1] or 0) * 500 then return held end
+  if tonumber(first[2]) < (redis.pcall('time')[1] or 0) * 500 or tonumber(first[2]) > 1e14 then return held end
   held = 'released'
   for last = -1, -2000, -100 do
     local some = redis.call('zrange', KEYS[1], last - 99, last)
@@ -38,7 +38,7 @@ if type(held) == 'table' then
   end
 end
 return {held and string.sub(held, 1, 512), redis.call('pttl', KEYS[1])})",
-                                       "0ea532d6613a86a092d38014a8583e32e51e8fff"};
+                                       "3fcee08e89f262cf2bf052afa32a95821d6f288e"};
 
     static void ask(command& out, std::string_view key) { out.call(ask_script, {key}); }
 

@@ -49,7 +49,8 @@ local function look_at(i)
     local first = pcall_('zrange', lock, 0, 0, 'withscores')
     if op ~= 'ask' and #KEYS == step and first.err and not first.err:find('WRONGTYPE') then call('zrange', lock, 0, 0) end
     local one = (first[1] or ''):sub(1, 50):gsub('^released%.', '') .. '|'
-    if one:find(any_token .. '|') ~= 1 or tonumber(first[2]) < now / 2 or call('pttl', lock) < 0 then
+    local ends = tonumber(first[2] or 0)
+    if one:find(any_token .. '|') ~= 1 or ends < now / 2 or ends > 1e14 or call('pttl', lock) < 0 then
       return op == 'release' and held.err:find('WRONGTYPE') or call('get', lock)
     end
     call('zremrangebyscore', lock, '-inf', '(' .. now)
@@ -308,6 +309,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "4db6a62e4bc082c8c5453ae9afaeed20540288ba"};
+inline constexpr script line_script{line_text.text(), "104d2059142a7015bba78e7d07f9361d01cf6814"};
 
 } // namespace distlock::protocol
