@@ -17,6 +17,7 @@
 #include "distlock/connection.hpp"
 #include "distlock/detail/kept_errno.hpp"
 #include "distlock/detail/message.hpp"
+#include "distlock/detail/number.hpp"
 #include "distlock/detail/per_process.hpp"
 #include "distlock/endpoint.hpp"
 #include "distlock/hiredis.hpp"
@@ -257,6 +258,12 @@ std::string take_parameter(std::string& url, std::string_view name) {
 
 hiredis_options options_in(std::string& url) {
     hiredis_options options;
+    if (const auto most = take_parameter(url, "connections"); !most.empty()) {
+        options.connections = detail::number_in<std::size_t>(most).value_or(0);
+        if (options.connections == 0) {
+            detail::refuse_url("connections has to be a number from 1 on");
+        }
+    }
     if (url.starts_with("rediss://") || url.starts_with("rediss+")) {
 #ifdef DISTLOCK_WITH_OPENSSL
         options.tls = openssl{.ca_file = take_parameter(url, "ca_file"),

@@ -79,7 +79,7 @@ public:
     ///
     /// With `rediss` instead of `redis` the connection uses TLS, and the URL can have `?ca_file=`, `ca_directory=`,
     /// `certificate_file=`, `key_file=` and `server_name=` as in distlock::openssl. For sentinels with their own
-    /// login add `?sentinel_user=` and `sentinel_password=`.
+    /// login add `?sentinel_user=` and `sentinel_password=`. `?connections=` limits the connections to each server, by default to 128.
     ///
     /// No I/O: it connects at the first lock(). Throws errc::invalid_argument for any other URL.
     explicit server(const std::string& url) {

@@ -75,6 +75,26 @@ TEST(MutexUrls, parameters_are_not_taken_for_the_name_of_the_master) {
     }
 }
 
+TEST(MutexUrls, connections_can_be_limited) {
+    const redis_server there;
+    auto asked = there.connect_admin();
+    asked.command({"SET", "orders", "another owner"});
+    server redis{there.url_unix() + "?connections=1"};
+    mutex orders{redis, "orders"};
+    const std::jthread waiter{[&] { const std::lock_guard<mutex> guard{orders}; }};
+    for (int i = 0; i < 3; ++i) { // it would have connected between two questions
+        asked.command({"CONFIG", "RESETSTAT"});
+        EXPECT_TRUE(eventually([&] {
+            return asked.command({"INFO", "commandstats"}).text().find("cmdstat_zadd") != std::string::npos;
+        }));
+    }
+    EXPECT_NE(asked.command({"INFO", "clients"}).text().find("connected_clients:2\r"), std::string::npos);
+    asked.command({"DEL", "orders"});
+    for (const auto* const bad : {"0", "-1", "many"}) {
+        EXPECT_THROW(server{there.url_unix() + "?connections=" + bad}, std::system_error) << bad;
+    }
+}
+
 TEST(MutexUrls, tls_and_clusters) {
     authority trusted;
     auto options = trusted.server();
