@@ -120,14 +120,13 @@ private:
         }
         typename Clock::thread start() {
             if constexpr (detail::runs_function<typename Clock::thread>) {
-                return typename Clock::thread{[](void* self) -> void* {
-                                                  if constexpr (std::same_as<Clock, lease_clock>) {
-                                                      detail::keeps_deadlines = true;
-                                                  }
-                                                  static_cast<core*>(self)->run();
-                                                  return nullptr;
-                                              },
-                                              this};
+                return
+                    typename Clock::thread{[](void* self) -> void* {
+                                               const detail::deadline_keeper on_time{std::same_as<Clock, lease_clock>};
+                                               static_cast<core*>(self)->run();
+                                               return nullptr;
+                                           },
+                                           this};
             } else {
                 return typename Clock::thread{[this] { run(); }};
             }

@@ -22,7 +22,12 @@ struct witness : note_taker {
         note_taker::lost(key, why);
         seen();
     }
+    void renewed(std::string_view key, duration remaining) override {
+        note_taker::renewed(key, remaining);
+        seen_renewed();
+    }
     std::function<void()> seen = [] {};
+    std::function<void()> seen_renewed = [] {};
 };
 
 class Watched : public lock_test {
@@ -149,6 +154,16 @@ TEST_F(Watched, is_forgotten_when_the_lock_goes_after_it_was_removed_and_release
 TEST_F(Watched, is_forgotten_by_a_lock_that_was_never_held) {
     { const blocking_lock other{redis, "k", {.ttl = 10s, .watchdog = &watchdog}}; }
     EXPECT_EQ(watchdog.log, strings{"forget"});
+}
+
+TEST_F(Watched, is_watched_again_before_the_observer_hears_of_an_extension) {
+    acquire();
+    bool registered = false;
+    notes.seen_renewed = [&] { registered = watchdog.watches(); };
+    redis.expect(extend_to("10000", same_as(token))).answers(yes());
+    EXPECT_TRUE(lock.extend());
+    EXPECT_TRUE(registered);
+    expect_release();
 }
 
 TEST_F(Watched, the_next_hold_is_renewed_with_its_own_token) {

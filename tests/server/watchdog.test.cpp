@@ -652,6 +652,23 @@ TEST_F(Watchdog, reports_a_loss_while_its_credentials_hang) {
     EXPECT_EQ(service.callers, 0) << "the function must not outlive its connection";
 }
 
+TEST_F(Watchdog, extend_reports_a_loss_while_the_locks_credentials_hang) {
+    token_service service;
+    hiredis_connection stuck{url, service.options()};
+    watchdog_type healthy{url};
+    lock_type lock{stuck, "k", {.ttl = 900ms, .watchdog = &healthy, .observe = &seen}};
+    lock.lock();
+    service.hangs = true;
+    stuck.drop();
+    const std::jthread owner{[&] {
+        for (std::error_code ec; lock.owns_lock();) {
+            lock.extend(100ms, ec);
+        }
+    }};
+    EXPECT_TRUE(told());
+    service.hangs = false;
+}
+
 TEST_F(Watchdog, leaves_its_late_credentials_to_the_last_release) {
     token_service service;
     std::jthread later;

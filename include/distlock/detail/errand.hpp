@@ -11,7 +11,25 @@
 namespace distlock::detail {
 
 /// True on a thread that has to keep its deadlines even if a function of the program hangs. A watchdog's does, because it reports losses.
+/// So does an owner's while extend() has paused the watchdog.
 inline thread_local bool keeps_deadlines = false;
+
+/// Sets keeps_deadlines for its lifetime, if that is `wanted`. Fibers must not want it, because they share their thread.
+class deadline_keeper {
+public:
+    explicit deadline_keeper(bool wanted) noexcept
+        : has_set_it_{wanted && !std::exchange(keeps_deadlines, true)} {}
+    deadline_keeper(const deadline_keeper&) = delete;
+    deadline_keeper& operator=(const deadline_keeper&) = delete;
+    ~deadline_keeper() {
+        if (has_set_it_) {
+            keeps_deadlines = false;
+        }
+    }
+
+private:
+    bool has_set_it_;
+};
 
 /// Runs a call that has no deadline in a thread of its own, so that the caller can stop waiting for it. The call may outlive this object.
 template <class Result>

@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
+#include "distlock/detail/errand.hpp"
 #include "distlock/detail/exchange_time.hpp"
 #include "distlock/engine/exchange.hpp"
 #include "distlock/engine/hold.hpp"
@@ -17,6 +18,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <concepts>
 #include <system_error>
 
 namespace distlock::detail {
@@ -34,6 +36,15 @@ public:
 
     bool extend(milliseconds ttl, std::error_code& ec) {
         ec.clear();
+        const bool is_extended = ask(ttl, ec);
+        if (is_extended) { // the watchdog is at work again, in case the observer is slow
+            lease_.tell(&observer::renewed, lease_.remaining());
+        }
+        return is_extended;
+    }
+
+private:
+    bool ask(milliseconds ttl, std::error_code& ec) {
         const typename lease_type::renewal_pause unwatched{lease_};
         for (bool again = false; lease_.is_still_owned(); again = true) {
             const auto sent = Clock::now();
@@ -47,6 +58,7 @@ public:
             const auto deadline = std::min(before, std::max(hold_.valid_until(), sent + shortest_exchange));
             reply answer;
             try {
+                const deadline_keeper on_time{std::same_as<Clock, lease_clock> && lease_.options().watchdog != nullptr};
                 answer = server_.call(command, std::max(deadline, sent), ec);
             } catch (...) { // maybe after the command was sent
                 hold_.extension_unknown(sent, ttl);
@@ -69,7 +81,6 @@ public:
         return false;
     }
 
-private:
     void write(protocol::command& out, milliseconds ttl, [[maybe_unused]] bool shortens) const {
         if constexpr (requires { &Protocol::shorten; }) {
             if (shortens) {
@@ -84,11 +95,7 @@ private:
         switch (Protocol::compared(answer)) {
         case protocol::verdict::yes:
             hold_.extend(sent, ttl);
-            if (!lease_.is_still_owned()) {
-                return false;
-            }
-            lease_.tell(&observer::renewed, lease_.remaining());
-            return true;
+            return lease_.is_still_owned();
         case protocol::verdict::expired:
             lease_.lose(loss_reason::expired);
             return false;

@@ -29,6 +29,9 @@ struct TimeoutError : IoError {
 struct ClosedError : Error {
     using Error::Error;
 };
+struct ProtoError : Error {
+    using Error::Error;
+};
 struct ReplyError : Error {
     using Error::Error;
 };
@@ -89,6 +92,9 @@ public:
         }
         if (answer->type == REDIS_REPLY_ERROR) {
             const std::string text{answer->str, static_cast<std::size_t>(answer->len)};
+            if (text.find_first_of(" \n") == text.npos) {
+                throw ProtoError{"No Error Prefix: " + text};
+            }
             if (text.starts_with("MOVED ")) {
                 throw MovedError{text.substr(6)};
             }
