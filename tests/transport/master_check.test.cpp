@@ -117,10 +117,16 @@ TEST_F(MasterCheck, attempts_after_a_pause_wait_longer_but_for_a_second_in_all_u
     }
 }
 
+TEST_F(MasterCheck, a_later_attempt_after_the_same_pause_waits_for_the_rest_of_that_second) {
+    answer = search_result::pending();
+    EXPECT_EQ(wait_before_attempt(500ms, 1200ms), 600ms);
+    EXPECT_EQ(wait_before_attempt(0ms), 400ms);
+}
+
 TEST_F(MasterCheck, a_pause_during_the_wait_is_not_blamed_on_the_sentinels) {
     answer = search_result::pending();
     meanwhile = [] { clock::time += 3s; };
-    EXPECT_EQ(wait_before_attempt(500ms), 3s + 1s);
+    EXPECT_EQ(wait_before_attempt(500ms), 3s + 900ms);
 }
 
 TEST_F(MasterCheck, a_pause_that_uses_up_one_attempts_time_makes_the_next_one_wait) {

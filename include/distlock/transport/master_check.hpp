@@ -65,8 +65,6 @@ public:
     /// second owner. But silent sentinels only get a second of such waits in all.
     bool finds_another(lock& guard, time_point until, bool takes_a_lock = false) {
         until = session_.source().halfway_to(until); // the command needs time too
-        const auto doubt_lasts =
-            std::max<lease_clock::duration>(longest, takes_a_lock ? longest_in_vain - waited_in_vain_ : longest);
         auto enough = Clock::now() + longest;
         for (auto now = Clock::now(); now < until; now = Clock::now()) {
             if (now - std::exchange(used_at_, now) >= interval) { // the pause may also fall between two steps
@@ -74,8 +72,10 @@ public:
             }
             // One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
             // An answer can make the next check due at once: it may be old, or may need a second opinion.
-            const bool doubts = now < doubted_since_ + doubt_lasts;
-            enough = std::max(enough, doubted_since_ + doubt_lasts);
+            const auto doubt_ends = std::clamp(takes_a_lock ? now + longest_in_vain - waited_in_vain_ : now,
+                                               doubted_since_ + longest, doubted_since_ + longest_in_vain);
+            const bool doubts = now < doubt_ends;
+            enough = std::max(enough, doubt_ends);
             if (now >= enough || (!doubts && now < check_at_)) {
                 break;
             }
