@@ -279,6 +279,21 @@ TEST_P(DistantSentinels, nor_do_silent_ones_hold_back_the_one_that_was_wrong_for
     EXPECT_LE(time_taken_by([&] { EXPECT_EQ(who_answers_over(its), new_master); }), 1200ms);
 }
 
+TEST_P(DistantSentinels, a_near_one_that_is_wrong_does_not_win_because_two_silent_ones_follow_it) {
+    auto how = options();
+    how.sentinels.connect_timeout = how.sentinels.command_timeout = 3s;
+    connection_type five{{"redis://s:1", "redis://s:2", "redis://s:2", "redis://s:3", "redis://s:3"}, "mymaster", how};
+    connection_type::borrower its{five};
+    its.obey(&never);
+    sentinels[0].round_trip = {};
+    sentinels[1].is_silent = true;
+    name(new_master, sentinels.subspan(2));
+    at[old_master].connecting = stream::progress::failed;
+    EXPECT_EQ(who_answers_over(its), 0U);
+    EXPECT_EQ(who_answers_over(its), 0U);
+    EXPECT_EQ(who_answers_over(its), new_master);
+}
+
 TEST_P(DistantSentinels, an_old_answer_is_not_used_to_connect) {
     connect();
     redis.drop();
