@@ -51,6 +51,13 @@ TEST_F(WhileHeld, does_not_begin_after_a_stop_even_if_the_lock_is_ours_already) 
     EXPECT_EQ(again.depth(), 1U);
 }
 
+TEST_F(WhileHeld, does_not_begin_after_a_stop_that_has_overtaken_the_grant) {
+    redis.expect(set(capture(token))).meanwhile([this] { stop.request_stop(); });
+    redis.expect(del(same_as(token))).answers(yes());
+    EXPECT_FALSE(while_held(lock, stop.get_token(), [](const std::stop_token&) { ADD_FAILURE(); }));
+    EXPECT_FALSE(lock.owns_lock());
+}
+
 TEST_F(WhileHeld, the_callers_stop_ends_the_work) {
     expect_one_hold();
     EXPECT_TRUE(while_held(lock, stop.get_token(), [&](const std::stop_token& over) {

@@ -115,11 +115,21 @@ public:
 
     bool lock(double seconds) override {
         auto& its = here_.get().shared;
-        const bool has_it = acquire(its, seconds);
-        if (is_destroyed_) { // nobody could unlock it
+        const auto cancelled = from_->waits.get().get_token();
+        constexpr double years = 1e9; // longer waits never end, as with a std::timed_mutex
+        bool has_it = true;
+        if (seconds == 0) {
+            has_it = its.try_lock(cancelled); // so that an error names this call
+        } else if (seconds >= years) {
+            its.lock(cancelled);
+        } else { // NaN becomes 0
+            has_it = its.try_lock_for(std::chrono::duration<double>{std::max(0.0, seconds)}, cancelled);
+        }
+        if (has_it && (is_destroyed_ || cancelled.stop_requested())) {
             its.unlock();
-            throw std::system_error{errc::cancelled,
-                                    "lock " + detail::in_quotes(its.key()) + ": on_loss has destroyed the mutex"};
+            throw std::system_error{
+                errc::cancelled, "lock " + detail::in_quotes(its.key()) +
+                                     (is_destroyed_ ? ": on_loss has destroyed the mutex" : ": a stop was requested")};
         }
         return has_it;
     }
@@ -188,19 +198,6 @@ private:
         process_lock<redis_lock<Conn>> shared{*lock};
     };
 
-    bool acquire(process_lock<redis_lock<Conn>>& its, double seconds) {
-        const auto cancelled = from_->waits.get().get_token();
-        constexpr double years = 1e9; // longer waits never end, as with a std::timed_mutex
-        if (seconds == 0 && !cancelled.stop_requested()) {
-            return its.try_lock(); // so that an error names this call
-        }
-        if (!(seconds >= years)) {
-            // NaN becomes 0 too.
-            return its.try_lock_for(std::chrono::duration<double>{std::max(0.0, seconds)}, cancelled);
-        }
-        its.lock(cancelled);
-        return true;
-    }
     lock_options options_for(const distlock_how& how) {
         return {.ttl = std::chrono::milliseconds{how.ttl_ms},
                 .fenced = how.fenced != 0,

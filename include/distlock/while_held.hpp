@@ -36,6 +36,9 @@ bool while_held(Lock& lock, const std::stop_token& stop, Work&& work) {
         throw;
     }
     const std::lock_guard guard{lock, std::adopt_lock};
+    if (stop.stop_requested()) { // while the grant was on its way
+        return false;
+    }
     std::stop_source either;
     const auto end = [&either] { either.request_stop(); };
     const std::stop_callback on_stop{stop, end};

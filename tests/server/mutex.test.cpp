@@ -15,6 +15,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <latch>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -143,6 +144,44 @@ TEST(MutexEnd, leaves_the_key_to_another_thread_even_after_an_unanswered_renewal
         ASSERT_TRUE(proxy.wait_for([&](const proxy_traffic& seen) { return seen.count("EVALSHA") > before; }));
     }
     EXPECT_TRUE(there.connect_admin().command({"EXISTS", "orders"}).is_integer(1));
+}
+
+TEST(MutexCancel, fails_a_try_that_waits_for_the_server) {
+    redis_server there;
+    fault_proxy proxy{there};
+    server redis{proxy.url_unix()};
+    mutex orders{redis, "orders"};
+    orders.lock();
+    orders.release();
+    there.suspend();
+    const auto before = proxy.traffic().count("SET");
+    const std::jthread cancels{[&] {
+        EXPECT_TRUE(proxy.wait_for([&](const proxy_traffic& seen) { return seen.count("SET") > before; }));
+        redis.cancel_waits();
+        there.resume();
+    }};
+    EXPECT_THROW(static_cast<void>(orders.try_lock()), std::system_error);
+}
+
+TEST(MutexCancel, lets_nobody_in_when_the_owner_unlocks_just_afterwards) {
+    const redis_server there;
+    for (int round = 0; round < 20; ++round) {
+        server redis{there.url_unix()};
+        mutex orders{redis, "orders" + std::to_string(round)};
+        orders.lock();
+        constexpr int many = 8;
+        std::latch have_begun{many};
+        std::vector<std::jthread> waiters(many);
+        for (auto& each : waiters) {
+            each = std::jthread{[&] {
+                have_begun.count_down();
+                EXPECT_THROW(std::lock_guard<mutex>{orders}, std::system_error);
+            }};
+        }
+        have_begun.wait();
+        redis.cancel_waits();
+        orders.unlock();
+    }
 }
 
 TEST(MutexRelease, says_whether_the_mutex_was_ours_until_then) {

@@ -38,11 +38,12 @@ public:
     }
     void lock(const std::stop_token& stop, std::error_code& ec) { self().acquire({}, stop, ec, nullptr); }
 
-    [[nodiscard]] bool try_lock() {
+    [[nodiscard]] bool try_lock() { return try_lock(std::stop_token{}); }
+    [[nodiscard]] bool try_lock(const std::stop_token& callers) {
         auto& order = per_thread<lock_order>();
         const auto now = Clock::now();
         const auto limit = wait_limit::after(now, order.begin_try(self().key(), now));
-        const auto stop = limit.waits ? order.stop() : std::stop_token{};
+        const auto stop = limit.waits && !callers.stop_possible() ? order.stop() : callers;
         std::error_code trouble; // a short wait gives the server less time than a plain try does
         bool acquired = limit.waits && self().acquire(limit, stop, trouble, nullptr);
         if (!limit.waits || trouble) {
