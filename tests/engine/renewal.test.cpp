@@ -460,6 +460,15 @@ TEST(Renewal, warns_again_only_if_the_owners_extension_has_left_the_danger_zone)
     EXPECT_EQ(one.tell(warned + 1s).size(), 1U);
 }
 
+TEST(Renewal, warns_once_while_an_unanswered_extension_keeps_the_lease_in_the_danger_zone) {
+    lease one{{.ttl = 30s, .danger_zone = 10s}};
+    one.held.extension_unknown(requested, 5s);
+    one.it.begin();
+    EXPECT_EQ(one.tell(requested).size(), 1U);
+    EXPECT_EQ(one.send_and_answer(requested + 1s, yes()), result::renewed);
+    EXPECT_EQ(one.tell(requested + 2s), strings{"renewed k 3948"});
+}
+
 TEST(Renewal, does_not_warn_where_nobody_asked) {
     lease one;
     EXPECT_EQ(one.tell(validity(requested, 30s) - 1ns), strings{});
@@ -471,7 +480,7 @@ TEST(Renewal, a_danger_zone_longer_than_the_lease_warns_at_once_and_once) {
     EXPECT_EQ(one.tell(requested + 1s).size(), 1U);
     EXPECT_EQ(one.it.alarm(), validity(requested, 30s));
     one.send_and_answer(requested + 10s, yes());
-    EXPECT_EQ(one.tell(requested + 11s), (strings{"renewed k 28698", "endangered k 28698"}));
+    EXPECT_EQ(one.tell(requested + 11s), strings{"renewed k 28698"});
     EXPECT_EQ(one.it.alarm(), validity(requested + 10s, 30s));
 }
 

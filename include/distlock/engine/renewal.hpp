@@ -167,7 +167,7 @@ public:
             next_ = due_after_renewal();
             renewed_ = true;
             is_hurried_ = false;
-            warned_ = false;
+            warned_ = warned_ && hold_.valid_until() - now <= options_.danger_zone; // as in begin()
             return result::renewed;
         case protocol::verdict::expired:
             loss_ = loss_reason::expired;
