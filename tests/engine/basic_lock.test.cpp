@@ -150,6 +150,70 @@ TEST_F(BasicLock, unlock_waits_for_another_threads_call_however_long_that_takes)
     EXPECT_FALSE(lock.owns_lock());
 }
 
+TEST_F(BasicLock, a_deadline_or_a_stop_ends_the_wait_for_another_threads_callback) {
+    struct on_renewal : observer {
+        void renewed(std::string_view, duration) override { what(); }
+        std::function<void()> what;
+    } callback;
+    blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
+    const auto calls = [&] {
+        const auto begun = manual_clock::now();
+        EXPECT_FALSE(observed.try_lock_for(200ms, ec));
+        EXPECT_EQ(ec, errc::unreachable);
+        EXPECT_EQ(manual_clock::now() - begun, 300ms);
+        EXPECT_NE(observed.last_error().find("callback"), std::string::npos);
+        std::stop_source stop;
+        stop.request_stop();
+        observed.lock(stop.get_token(), ec);
+        EXPECT_EQ(ec, errc::cancelled);
+    };
+    callback.what = [&] { second.start(calls, 1s); };
+    redis.expect(set(capture(token)));
+    redis.expect(extend_to("10000", same_as(token))).answers(yes());
+    expect_release();
+    observed.lock();
+    observed.extend();
+    EXPECT_FALSE(second.had_to_wait());
+}
+
+struct interrupted_clock : manual_clock {
+    static inline thread_local std::function<void()> at_next_reading;
+
+    static time_point now() {
+        if (at_next_reading) {
+            std::exchange(at_next_reading, nullptr)();
+        }
+        return manual_clock::now();
+    }
+};
+
+// The lock reads the clock after it has found itself in use, and before it looks for a callback.
+TEST_F(BasicLock, locking_is_not_refused_because_of_a_callback_that_has_just_ended) {
+    struct on_release : observer {
+        void released(std::string_view, release_outcome, duration) override {
+            runs = true;
+            EXPECT_TRUE(eventually([this] { return may_end.load(); }));
+        }
+        std::atomic<bool> runs{false};
+        std::atomic<bool> may_end{false};
+    } callback;
+    plain_lock<scripted_connection, retry::sleep, interrupted_clock> observed{
+        redis, "k", {.ttl = 10s, .observe = &callback}};
+    for (int i = 0; i < 2; ++i) {
+        redis.expect(set(capture(token)));
+        expect_release();
+    }
+    observed.lock();
+    std::jthread other{[&] { observed.unlock(); }};
+    EXPECT_TRUE(eventually([&] { return callback.runs.load(); }));
+    interrupted_clock::at_next_reading = [&] {
+        callback.may_end = true;
+        other.join();
+    };
+    observed.lock(ec);
+    EXPECT_FALSE(ec);
+}
+
 TEST_F(BasicLock, locking_waits_for_another_threads_callback) {
     struct on_release : observer {
         void released(std::string_view, release_outcome, duration) override {

@@ -26,11 +26,11 @@ namespace distlock::test {
 using namespace std::chrono_literals;
 
 /// The lock engine with the simplest protocol, which has no queue.
-template <class Conn, class Retry = retry::sleep>
-class plain_lock : public detail::basic_lock<detail::acquirer<protocol::exclusive, Conn, Retry, manual_clock>> {
+template <class Conn, class Retry = retry::sleep, class Clock = manual_clock>
+class plain_lock : public detail::basic_lock<detail::acquirer<protocol::exclusive, Conn, Retry, Clock>> {
 public:
     plain_lock(Conn& conn, std::string key, lock_options options = {}, Retry retry = {})
-        : detail::basic_lock<detail::acquirer<protocol::exclusive, Conn, Retry, manual_clock>>{
+        : detail::basic_lock<detail::acquirer<protocol::exclusive, Conn, Retry, Clock>>{
               conn, std::move(key), std::move(options), std::move(retry)} {}
 };
 using blocking_lock = plain_lock<scripted_connection>;
