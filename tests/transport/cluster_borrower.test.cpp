@@ -556,32 +556,6 @@ TEST_F(ClusterBorrower, finds_the_next_master_even_if_most_nodes_are_cut_off) {
     EXPECT_LE(tries, servers.size());
 }
 
-TEST_F(ClusterBorrower, goes_back_to_a_replaced_master_only_with_a_reason_to_doubt_its_successor) {
-    const auto nodes = std::make_shared<transport::nodes>([this] { return make_nodes(); });
-    auto& known = nodes->get();
-    const auto master_if_the_map_names = [&](int port) {
-        master = port;
-        known.suspect(known.at({"n", 5}));
-        std::string why;
-        std::optional<reply> refusal;
-        return known.master_of(1, no_deadline, {}, why, refusal)->address.port;
-    };
-    const std::array<std::function<void()>, 4> doubts{[&] {
-                                                          known.suspect(known.at({"n", 1}));
-                                                      },
-                                                      [&] { known.suspect(); }, [&] { known.note_move(); },
-                                                      [&] { known.drop(); }};
-    EXPECT_EQ(master_if_the_map_names(0), 0);
-    for (const auto& doubt : doubts) {
-        known.suspect();
-        EXPECT_EQ(master_if_the_map_names(1), 1);
-        EXPECT_EQ(master_if_the_map_names(0), 1);
-        doubt();
-        EXPECT_EQ(master_if_the_map_names(0), 0);
-    }
-    EXPECT_EQ(master_if_the_map_names(2), 2);
-}
-
 TEST_F(ClusterBorrower, leaves_a_master_that_was_replaced_and_only_misses_its_replicas) {
     ASSERT_TRUE(is_served());
     servers[0].answer = [old_map = servers[0].answer({"CLUSTER"})](const test::resp::argv& words) {

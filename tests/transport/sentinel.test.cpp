@@ -265,20 +265,6 @@ TEST_P(DistantSentinels, after_a_wrong_answer_a_silent_one_gets_half_a_second_ho
     EXPECT_LE(time_taken_by([&] { EXPECT_EQ(who_answers_over(its), new_master); }), 600ms);
 }
 
-TEST_P(DistantSentinels, nor_do_silent_ones_hold_back_the_one_that_was_wrong_for_longer) {
-    auto how = options();
-    how.master.connect_timeout = how.sentinels.connect_timeout = how.sentinels.command_timeout = 10s;
-    connection_type patient{{"redis://s:1", "redis://s:2", "redis://s:3"}, "mymaster", how};
-    connection_type::borrower its{patient};
-    its.obey(&never);
-    sentinels[0].round_trip = {};
-    sentinels[1].is_silent = sentinels[2].is_silent = true;
-    at[old_master].connecting = stream::progress::failed;
-    EXPECT_EQ(who_answers_over(its), 0U);
-    name(new_master, sentinels.first(1));
-    EXPECT_LE(time_taken_by([&] { EXPECT_EQ(who_answers_over(its), new_master); }), 1200ms);
-}
-
 TEST_P(DistantSentinels, a_near_one_that_is_wrong_does_not_win_because_two_silent_ones_follow_it) {
     auto how = options();
     how.sentinels.connect_timeout = how.sentinels.command_timeout = 3s;

@@ -96,26 +96,22 @@ public:
             each.to->here().common.drop(conversation<Clock>::any_stream);
         }
         is_stale_ = doubts_all_ = true;
-        replaced_by_.clear();
     }
 
     /// Called when the slot map may be wrong: master_of() then asks for a new one.
     void suspect() {
         const std::lock_guard guard{monitor_};
         is_stale_ = doubts_all_ = true;
-        replaced_by_.clear();
     }
     /// The same because a slot has moved. That is less urgent: the nodes redirect us meanwhile.
     void note_move() {
         const std::lock_guard guard{monitor_};
         is_stale_ = true;
-        replaced_by_.clear();
     }
     /// The same because a node has failed. All others are asked for the map before it.
     void suspect(const node& which) {
         const std::lock_guard guard{monitor_};
         is_stale_ = true;
-        replaced_by_.erase(&which);
         cleared_by_[&which] = searches_ + (is_searching_ ? 2 : 1); // one that has begun may be too early
         ask_last(which);
     }
@@ -231,7 +227,6 @@ public:
                     return false;
                 }
                 is_stale_ = true; // the slot has moved, or its master is gone
-                replaced_by_.erase(each.to);
                 each.asked.reset();
             }
             if (const auto* const to = masters_[each.slot];
@@ -341,18 +336,6 @@ private:
                 listed.insert(&find_or_add(replica));
             }
         }
-        for (std::size_t slot = 0; slot < masters.size(); ++slot) {
-            const auto* const present = masters_[slot];
-            if (auto& next = masters[slot]; next != present && next != nullptr && present != nullptr) {
-                // A map has no date. One that leads back from a master that works is probably from a node that is cut off.
-                if (replaced_by_[present].contains(next)) {
-                    next = present;
-                    listed.insert(present);
-                } else {
-                    replaced_by_[next].insert(present);
-                }
-            }
-        }
         ever_listed_.insert(listed.begin(), listed.end());
         auto departed = sources_;
         std::erase_if(departed,
@@ -383,8 +366,6 @@ private:
     bool doubts_all_ = false; // not only the slots of nodes that have failed
     // A node that has failed is in doubt until so many searches have ended.
     std::map<const node*, std::uint64_t> cleared_by_;
-    // The masters whose slots a node has taken over, until we have a reason to doubt that node.
-    std::map<const node*, std::set<const node*>> replaced_by_;
     bool is_searching_ = false;
     map_search<Clock> search_;                                                 // used by the thread that is searching
     std::uint64_t searches_ = 0;                                               // how many have ended
