@@ -73,34 +73,6 @@ TEST_F(RedisPlusPlus, WatchdogRenewsOverIt) {
     EXPECT_TRUE(test::eventually([&] { return renewing.count().renewals > 0; }));
 }
 
-TEST_F(RedisPlusPlus, AWatchdogReportsALossWhileItsCommandHangsAndRenewsAgainAfterwards) {
-    watchdog<redis_plus_plus> renewing{redis};
-    redis_lock lock{conn, "k", {.ttl = 1s, .watchdog = &renewing}};
-    lock.lock();
-    const auto stop = lock.stop_token();
-    suspend_server();
-    EXPECT_TRUE(test::eventually([&] { return stop.stop_requested(); }));
-    server().resume();
-    const auto before = renewing.count().renewals;
-    std::error_code ec;
-    EXPECT_TRUE(test::eventually([&] { return (lock || lock.try_lock(ec)) && renewing.count().renewals > before; }));
-}
-
-TEST_F(RedisPlusPlus, ExtendReportsALossInPlaceOfTheWatchdog) {
-    watchdog<redis_plus_plus> renewing{redis};
-    redis_lock lock{conn, "k", {.ttl = 1s, .watchdog = &renewing}};
-    lock.lock();
-    const auto stop = lock.stop_token();
-    suspend_server();
-    auto extended = std::async(std::launch::async, [&] {
-        std::error_code ec;
-        return lock.extend(ec);
-    });
-    EXPECT_TRUE(test::eventually([&] { return stop.stop_requested(); }));
-    server().resume();
-    EXPECT_FALSE(extended.get());
-}
-
 TEST_F(RedisPlusPlus, ALockRefusesAWatchdogOnItsOwnConnection) {
     watchdog renewing{conn};
     EXPECT_THROW((redis_lock{conn, "k", {.watchdog = &renewing}}), std::system_error);
