@@ -136,6 +136,15 @@ TEST_F(MasterCheck, a_pause_that_uses_up_one_attempts_time_makes_the_next_one_wa
     EXPECT_EQ(wait_before_attempt(0ms), 900ms);
 }
 
+TEST_F(MasterCheck, steps_that_all_take_too_long_do_not_keep_an_attempt_for_ever) {
+    const std::function<void()> slowly = [&] {
+        clock::time += 1s;
+        meanwhile = slowly;
+    };
+    meanwhile = slowly;
+    EXPECT_EQ(wait_before_attempt(500ms, 1h), 2s);
+}
+
 TEST_F(MasterCheck, an_answer_from_before_a_pause_is_not_trusted) {
     after(499ms);
     meanwhile = [&] {

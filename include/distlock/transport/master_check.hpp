@@ -66,9 +66,13 @@ public:
     bool finds_another(lock& guard, time_point until, bool takes_a_lock = false) {
         until = session_.source().halfway_to(until); // the command needs time too
         auto enough = Clock::now() + longest;
+        int pauses = 0;
         for (auto now = Clock::now(); now < until; now = Clock::now()) {
             if (now - std::exchange(used_at_, now) >= interval) { // the pause may also fall between two steps
                 doubted_since_ = now;
+                if (++pauses > 2) { // a slow `credentials` function can make each step look like one
+                    break;
+                }
             }
             // One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
             // An answer can make the next check due at once: it may be old, or may need a second opinion.
