@@ -5,6 +5,8 @@
 #include "support/eventually.hpp"
 #include "support/in_a_fork.hpp"
 
+#include "distlock/process_lock.hpp"
+
 #include <atomic>
 #include <functional>
 #include <stop_token>
@@ -115,6 +117,14 @@ TEST_F(BasicLock, a_call_that_finds_a_loss_leaves_the_next_lease_of_a_callback_a
     EXPECT_TRUE(is_kept_by([this] { lock.leave_to_expire(); }));
     EXPECT_TRUE(is_kept_by([this] { lock.eval_if_held("return 1", {}, {}, ec); }));
     EXPECT_EQ(ec, errc::not_held);
+}
+
+TEST_F(BasicLock, a_stop_ends_a_single_try_also_through_a_process_lock) {
+    std::stop_source stop;
+    process_lock shared{lock};
+    redis.expect(set(capture(token))).times_out().meanwhile([&] { stop.request_stop(); });
+    expect_release();
+    EXPECT_THROW(static_cast<void>(shared.try_lock(stop.get_token())), std::system_error) << "without a second attempt";
 }
 
 // ---- two threads

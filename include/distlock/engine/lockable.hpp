@@ -129,7 +129,8 @@ bool acquire(Lock& wrapped, const wait_limit& limit, const std::stop_token& stop
              std::string* why) {
     if constexpr (requires { wrapped.try_lock_until(limit, stop, ec, why); }) {
         constexpr bool keeps_reason = requires { wrapped.last_error(); };
-        if (limit.since || !keeps_reason) { // the usual members pass on neither a place in line nor a reason
+        // The usual members pass on no place in line and no reason, and try_lock(ec) no stop.
+        if (limit.since || !keeps_reason || (!limit.waits && stop.stop_possible())) {
             return wrapped.try_lock_until(limit, stop, ec, why);
         }
     }
