@@ -323,7 +323,7 @@ TEST_F(RenewalRounds, a_warning_waits_for_an_answer_that_takes_as_long_as_usual)
     add("b", {.ttl = 3s, .max_hold = 3s, .danger_zone = 1900ms, .observe = &owner});
     run_until(20500ms);
     EXPECT_EQ(rounds.counters().misses, 0U);
-    EXPECT_EQ(owner.notes.back(), "endangered at 20150");
+    EXPECT_EQ(owner.notes, (std::vector<std::string>{"endangered at 20150", "renewed at 20150"}));
 }
 
 // That one may have had to reconnect.
