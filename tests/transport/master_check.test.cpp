@@ -159,7 +159,8 @@ TEST_F(MasterCheck, a_login_makes_earlier_questions_void) {
     answer = search_result::pending();
     after(500ms);
     check.note_login(clock::now());
-    EXPECT_EQ(after(1ms), "");
+    EXPECT_EQ(wait_before_attempt(1ms), 0ms);
+    EXPECT_EQ(log, "");
     answer = {endpoint{.port = 7000}};
     meanwhile = [&] { check.note_login(clock::now()); };
     EXPECT_EQ(after(499ms), "ask and wait;");

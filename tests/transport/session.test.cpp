@@ -354,6 +354,15 @@ TEST_F(SessionWithSentinels, searches_once_for_each_attempt_and_says_if_the_last
     EXPECT_EQ(was_wrong, (std::vector{false, true}));
 }
 
+TEST_F(SessionWithSentinels, doubts_a_server_for_two_searches) {
+    to.doubt_server();
+    they_refuse = true;
+    for (int i = 0; i < 3; ++i) {
+        connect(to);
+    }
+    EXPECT_EQ(was_wrong, (std::vector{true, true, false}));
+}
+
 TEST_F(SessionWithSentinels, a_missing_right_to_ask_for_the_role_is_a_refusal) {
     connect(to);
     login(to);
