@@ -73,6 +73,36 @@ protected:
     std::error_code ec;
 };
 
+TEST_F(ClusterBorrower, nodes_that_are_cut_off_do_not_lead_back_to_a_master_that_was_replaced) {
+    for (std::size_t i = 0; i < servers.size(); ++i) {
+        servers.at(i).answer = [is_cut_off = i >= 3](const test::resp::argv& words) -> std::string {
+            const std::string nodes =
+                is_cut_off ? "old n:3 master - 0 0 1 connected 0-16383\nnew n:0 slave old 0 0 1 connected\n"
+                           : "old n:3 master,fail - 0 0 1 connected\nnew n:0 master - 0 0 2 connected 0-16383\n";
+            return words[1] == "NODES"
+                       ? '$' + std::to_string(nodes.size()) + "\r\n" + nodes + "\r\n"
+                       : "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$1\r\nn\r\n:" + std::to_string(is_cut_off ? 3 : 0) + "\r\n";
+        };
+    }
+    const auto nodes = make_nodes();
+    std::string why;
+    std::optional<reply> refusal;
+    const auto port_by_new_map = [&] {
+        nodes->suspect();
+        return nodes->master_of(0, no_deadline, {}, why, refusal)->address.port;
+    };
+    for (std::size_t turn = 0; turn < 2 * servers.size(); ++turn) {
+        EXPECT_EQ(port_by_new_map(), 0);
+    }
+    EXPECT_EQ(why, "");
+    for (std::size_t i = 0; i < 3; ++i) {
+        servers.at(i).answer = [](const test::resp::argv&) { return "-LOADING not yet\r\n"; };
+    }
+    nodes->suspect(nodes->at({"n", 5}));
+    EXPECT_EQ(port_by_new_map(), 0);
+    EXPECT_TRUE(why.ends_with(": its map is older than ours")) << why;
+}
+
 TEST_F(ClusterBorrower, a_stop_ends_the_search_for_the_slot_map) {
     hang(6);
     std::stop_source stop;

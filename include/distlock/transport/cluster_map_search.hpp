@@ -6,6 +6,7 @@
 #include "distlock/reply.hpp"
 #include "distlock/transport/borrower.hpp"
 #include "distlock/transport/connections.hpp"
+#include "distlock/transport/map_order.hpp"
 #include "distlock/transport/slot_map.hpp"
 
 #include <algorithm>
@@ -31,8 +32,8 @@ struct cluster_node {
     const cluster_node* found_before = nullptr;
 };
 
-/// Asks a cluster's nodes for the slot map. Each gets a short head start, and the first map counts, so a silent node costs no time-out. Questions
-/// stay open when the time is over, and the next run() goes on with them. For one thread at a time.
+/// Asks a cluster's nodes for the slot map. Each gets a short head start, and the first map counts that is not older than the last one. So a silent
+/// node costs no time-out. Questions stay open when the time is over, and the next run() goes on with them. For one thread at a time.
 template <threading_clock Clock>
 class map_search {
 public:
@@ -90,11 +91,16 @@ private:
             : to{which} {}
         inquiry(const inquiry&) = delete;
         inquiry& operator=(const inquiry&) = delete;
-        ~inquiry() { by.give_up(asked); }
+        ~inquiry() {
+            by.give_up(asked);
+            by.give_up(epochs);
+        }
 
         const node& to;
         borrower<Clock> by{to.to};
         time_point asked_at = Clock::now();
+        // First, so that a map never seems newer than it is. A user may lack the right to it; then every map counts.
+        typename borrower<Clock>::handle epochs = by.ask(std::array<std::string_view, 2>{"CLUSTER", "NODES"});
         typename borrower<Clock>::handle asked = by.ask(std::array<std::string_view, 2>{"CLUSTER", "SLOTS"});
     };
 
@@ -108,15 +114,19 @@ private:
     }
 
     /// Does not wait. Returns true if the node has answered or failed.
-    static bool hear(inquiry& one, result& found) {
+    bool hear(inquiry& one, result& found) {
         if (!one.by.wait_for(one.asked, {})) {
             return false;
         }
         std::error_code ec;
-        const auto answer = one.by.finish(one.asked, {}, ec);
+        const auto epochs = one.by.finish(one.epochs, {}, ec);
+        const auto answer = ec ? reply{} : one.by.finish(one.asked, {}, ec);
         const std::string address{one.by.address()};
         found.ranges = slot_ranges_in(answer, one.to.address.host);
-        if (!found.ranges.empty()) {
+        if (!found.ranges.empty() && !order_.accepts(epochs.text())) {
+            found.ranges.clear();
+            found.why = address + ": its map is older than ours";
+        } else if (!found.ranges.empty()) {
             std::erase(found.in_vain, &one.to);
             found.refusal.reset();
         } else if (answer.is_error()) {
@@ -131,6 +141,7 @@ private:
     }
 
     std::list<inquiry> open_;
+    map_order order_;
 };
 
 } // namespace distlock::detail
