@@ -54,7 +54,9 @@ public:
     /// As try_lock(), for a reader.
     /// @{
     [[nodiscard]] bool try_lock_shared() { return readers_.try_lock(); }
+    [[nodiscard]] bool try_lock_shared(const std::stop_token& stop) { return readers_.try_lock(stop); }
     bool try_lock_shared(std::error_code& ec) { return readers_.try_lock(ec); }
+    bool try_lock_shared(const std::stop_token& stop, std::error_code& ec) { return readers_.try_lock(stop, ec); }
     /// @}
     /// As try_lock_for(), for a reader; a std::stop_token and a std::error_code& may follow.
     template <class Rep, class Period, class... Arguments>

@@ -127,6 +127,13 @@ TEST_F(BasicLock, a_stop_ends_a_single_try_also_through_a_process_lock) {
     EXPECT_THROW(static_cast<void>(shared.try_lock(stop.get_token())), std::system_error) << "without a second attempt";
 }
 
+TEST_F(BasicLock, a_single_try_that_is_stopped_while_it_connects_does_not_blame_the_server) {
+    std::stop_source stop;
+    redis.expect(set(capture(token))).fails(errc::unreachable).meanwhile([&] { stop.request_stop(); });
+    EXPECT_FALSE(lock.try_lock(stop.get_token(), ec));
+    EXPECT_EQ(ec, errc::cancelled);
+}
+
 // ---- two threads
 
 TEST_F(BasicLock, while_one_thread_waits_for_the_lock_the_calls_of_another_are_refused) {

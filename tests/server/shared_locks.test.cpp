@@ -70,6 +70,16 @@ TEST_F(ReadWriteLock, has_many_readers_or_one_writer) {
     EXPECT_FALSE(other.try_lock());
 }
 
+TEST_F(ReadWriteLock, a_single_try_of_a_reader_obeys_a_stop) {
+    read_write_lock reader{redis, "k", ten_seconds};
+    std::stop_source stop;
+    stop.request_stop();
+    std::error_code ec;
+    EXPECT_FALSE(reader.try_lock_shared(stop.get_token(), ec));
+    EXPECT_EQ(ec, errc::cancelled);
+    EXPECT_THROW(static_cast<void>(reader.try_lock_shared(stop.get_token())), std::system_error);
+}
+
 TEST_F(ReadWriteLock, a_waiting_writer_keeps_new_readers_out_and_is_next) {
     read_write_lock reader{redis, "k", ten_seconds};
     reader.lock_shared();

@@ -52,7 +52,10 @@ public:
         acquired ? order.template note_taken<Clock>(self()) : order.template note_busy<Clock>(self().key());
         return acquired;
     }
-    bool try_lock(std::error_code& ec) { return self().acquire(wait_limit::once(), {}, ec, nullptr); }
+    bool try_lock(std::error_code& ec) { return try_lock(std::stop_token{}, ec); }
+    bool try_lock(const std::stop_token& stop, std::error_code& ec) {
+        return self().acquire(wait_limit::once(), stop, ec, nullptr);
+    }
 
     template <class Rep, class Period>
     [[nodiscard]] bool try_lock_for(const std::chrono::duration<Rep, Period>& wait, const std::stop_token& stop = {}) {
