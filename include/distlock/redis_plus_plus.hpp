@@ -32,7 +32,8 @@ namespace distlock {
 /// **Set both time-outs.** redis-plus-plus has no deadlines, so a call on a lock can end later than its own deadline, by
 /// `connect_timeout` and `socket_timeout`. Both are unlimited by default: then a server that does not answer blocks the call for
 /// ever. With a `socket_timeout` of 2 s or more, the server wakes waiting threads; with a shorter one they have to ask more often.
-/// Each signal that the calling thread handles starts the `socket_timeout` anew, so block the signals of interval timers there.
+/// Each signal that the calling thread handles starts the `socket_timeout` anew (redisNetRead() in hiredis's net.c), so block the
+/// signals of interval timers there.
 ///
 /// **A loss is reported as late as that**, while a watchdog over this class or the owner's extend() waits for the server. Work that only watches the
 /// stop token then goes on beside the next owner. So give the watchdog a hiredis_connection, and leave the renewals to it.

@@ -23,6 +23,8 @@ namespace distlock::protocol {
 // extend   1: extended, 0: the lease has expired, -1: somebody else holds the lock. With several locks: all are extended, or none.
 // adopt    {its remaining ms, fence or 0}: the lease lasts for the ttl at least. 0 and -1 as for extend.
 // release  1: it was ours and is free, or already the next client's. 0 and -1 as for extend. Also gives up a place in the line.
+//
+// A sorted set only counts as ours if its first score could be the end of a lease in ms. One over 1e14 (the year 5138) is a time in a smaller unit.
 inline constexpr char line_source[] = R"(
 local op, token, ms = ARGV[1], ARGV[2], tonumber(ARGV[3])
 local call, pcall_ = redis.call, redis.pcall
