@@ -15,6 +15,7 @@
 #include <memory>
 #include <new>
 #include <optional>
+#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -1317,6 +1318,27 @@ TEST_F(Conversation, lack_of_memory_while_reading_ends_the_connection) {
     ASSERT_TRUE(wait(asked));
     EXPECT_EQ(asked->ec, errc::unknown_outcome);
     EXPECT_FALSE(with->is_open());
+}
+
+// It may have read a reply, and the next command would get the one behind that.
+TEST_F(Conversation, a_stream_that_throws_while_reading_is_closed) {
+    open();
+    there.while_receiving = [] { throw std::domain_error{"a wrapper's log"}; };
+    const auto asked = ask({"PING"});
+    EXPECT_THROW(wait(asked), std::domain_error);
+    EXPECT_EQ(asked->ec, errc::unknown_outcome);
+    EXPECT_EQ(there.closes, 1);
+    EXPECT_TRUE(wait(ask({"PING"})));
+}
+
+TEST_F(Conversation, a_command_is_not_sent_again_after_the_stream_has_thrown) {
+    open();
+    there.heard.clear();
+    there.while_sending = [] { throw std::domain_error{"a wrapper's log"}; };
+    EXPECT_THROW(ask({"INCR", "n"}), std::domain_error);
+    EXPECT_EQ(there.closes, 1);
+    EXPECT_TRUE(wait(ask({"PING"})));
+    EXPECT_EQ(there.heard, (std::vector<argv>{{"PING"}}));
 }
 
 TEST_F(Conversation, each_reply_gives_the_server_more_time_for_the_next) {
