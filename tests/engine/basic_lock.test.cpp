@@ -151,7 +151,14 @@ TEST_F(BasicLock, while_one_thread_waits_for_the_lock_the_calls_of_another_are_r
     expect_release();
 }
 
+void in_callback_of_another_lock(std::function<void()> call) {
+    const std::stop_source stop;
+    const std::stop_callback on_loss{stop.get_token(), std::move(call)};
+    detail::notices{"other", nullptr}.tell_of_loss(stop, loss_reason::taken);
+}
+
 TEST_F(BasicLock, locking_is_refused_during_another_threads_call) {
+    in_callback_of_another_lock([this] { lock.unlock(); }); // is over, and changes nothing
     expect_adoption().meanwhile([this] { second.start([this] { lock.lock(ec); }); });
     EXPECT_TRUE(lock.adopt("t"));
     EXPECT_FALSE(second.had_to_wait());
@@ -248,6 +255,14 @@ TEST_F(BasicLock, locking_waits_for_another_threads_callback) {
     observed.unlock();
     EXPECT_TRUE(second.had_to_wait());
     EXPECT_TRUE(observed.owns_lock());
+}
+
+TEST_F(BasicLock, locking_waits_for_a_call_that_the_callback_of_another_lock_has_made) {
+    expect_adoption().meanwhile([this] { second.start([this] { lock.lock(ec); }); });
+    in_callback_of_another_lock([this] { EXPECT_TRUE(lock.adopt("t")); });
+    EXPECT_TRUE(second.had_to_wait());
+    EXPECT_EQ(ec, std::errc::resource_deadlock_would_occur);
+    expect_release();
 }
 
 struct on_grant : observer {

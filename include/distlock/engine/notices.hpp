@@ -34,6 +34,8 @@ public:
     bool wanted() const noexcept { return to_ != nullptr; }
     /// True while any thread runs a callback.
     bool is_telling() const noexcept { return telling_ > 0; }
+    /// True if the calling thread runs a callback of any lock.
+    static bool is_in_callback() noexcept { return innermost != nullptr; }
     /// True if the calling thread runs a callback of any lock, and another thread one of this lock. They may be waiting for each other.
     bool are_two_telling() const noexcept { return innermost != nullptr && telling_ > (innermost == this ? 1 : 0); }
 
