@@ -51,10 +51,12 @@ TEST_F(WhileHeld, does_not_begin_after_a_stop_even_if_the_lock_is_ours_already) 
     EXPECT_EQ(again.depth(), 1U);
 }
 
-TEST_F(WhileHeld, does_not_begin_after_a_stop_that_has_overtaken_the_grant) {
+// The grant has begun a min_hold, so no other machine would do this period's work.
+TEST_F(WhileHeld, a_stop_that_has_overtaken_the_grant_is_left_to_the_work) {
     redis.expect(set(capture(token))).meanwhile([this] { stop.request_stop(); });
     redis.expect(del(same_as(token))).answers(yes());
-    EXPECT_FALSE(while_held(lock, stop.get_token(), [](const std::stop_token&) { ADD_FAILURE(); }));
+    EXPECT_TRUE(
+        while_held(lock, stop.get_token(), [](const std::stop_token& over) { EXPECT_TRUE(over.stop_requested()); }));
     EXPECT_FALSE(lock.owns_lock());
 }
 

@@ -18,6 +18,7 @@ namespace distlock {
 ///
 /// The stop token that `work` gets is stopped when `stop` is, and when the lease is lost. Give the lock a watchdog
 /// (watchdog.hpp). Without one the lease is not renewed, and its loss is noticed only when a member of the lock is called.
+/// If the stop comes while the grant is on its way, `work` begins with a token that is stopped already.
 ///
 /// Returns true if `work` has run and the lease lasted until it was done. Returns false if a stop was requested before
 /// the lock was acquired, or if the lease was lost; lock.lost() says why, unless another thread has a process_lock
@@ -36,9 +37,6 @@ bool while_held(Lock& lock, const std::stop_token& stop, Work&& work) {
         throw;
     }
     const std::lock_guard guard{lock, std::adopt_lock};
-    if (stop.stop_requested()) { // while the grant was on its way
-        return false;
-    }
     std::stop_source either;
     const auto end = [&either] { either.request_stop(); };
     const std::stop_callback on_stop{stop, end};
