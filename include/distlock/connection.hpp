@@ -93,6 +93,7 @@ enum class readiness : std::uint8_t {
 ///
 /// `ready(until)` goes on connecting if necessary, until `until` at the latest (usually now), and returns whether a command
 /// can be sent at once. `try_receive` returns the reply that `receive` would return, or nothing if it has not arrived yet.
+/// **It needs a time-out of its own**, after which it closes the stream and sets `ec`: a quorum never calls drop() for silence.
 /// `wait_any` returns when ready() or try_receive() of one of them may have made progress, or at `until`, or earlier. Provide
 /// `entrust` too (see above): without it, a master that cannot be reached when the lock is released keeps the key for the ttl.
 template <class C>
