@@ -514,6 +514,32 @@ TEST_F(OpenSsl, Redlock) {
     }
 }
 
+TEST_F(OpenSsl, RedlockWithTlsToOnlySomeMasters) {
+    const redis_server second;
+    const redis_server third;
+    hiredis_connection a{server().url_tcp(), with_tls()};
+    hiredis_connection b{second.url_tcp()};
+    hiredis_connection c{third.url_tcp()};
+    quorum<hiredis_connection> tls_first{{a, b, c}};
+    quorum<hiredis_connection> tls_last{{b, c, a}};
+    for (auto* const masters : {&tls_first, &tls_last}) {
+        redlock lock{*masters, "job"};
+        for (int i = 0; i < 20; ++i) {
+            ASSERT_TRUE(lock.try_lock_for(20s));
+            lock.unlock();
+        }
+    }
+}
+
+TEST_F(OpenSsl, OnlySourcesWithTheSameStreamsAreOfOneKind) {
+    const auto one = with_tls().tls;
+    const auto plain = socket_streams::shared();
+    EXPECT_EQ(plain->kind(), socket_streams::shared()->kind());
+    EXPECT_EQ(one->kind(), with_tls().tls->kind());
+    EXPECT_NE(one->kind(), plain->kind());
+    EXPECT_NE(one->over(one)->kind(), one->kind());
+}
+
 TEST_F(OpenSsl, ACluster) {
     auto options = trusted().server();
     options.cluster = true;

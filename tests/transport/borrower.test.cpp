@@ -565,6 +565,19 @@ TEST_F(BorrowerReplicas, a_release_behind_their_wait_is_waited_for_when_the_conn
     EXPECT_EQ(time_taken_by([&] { only_shared.reset(); }), 400ms);
 }
 
+TEST_F(BorrowerReplicas, are_not_asked_over_the_shared_connection_after_a_stop) {
+    std::stop_source stop;
+    const auto token = stop.get_token();
+    lock.obey(&token);
+    there.heard.clear();
+    there.connecting = stream::progress::pending;
+    there.while_connecting = [&] { stop.request_stop(); };
+    confirm();
+    lock.obey(nullptr);
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_EQ(there.heard, std::vector<argv>{});
+}
+
 TEST_F(BorrowerReplicas, get_their_time_on_top_of_that_for_a_reply) {
     counted = "";
     EXPECT_EQ(time_taken_by([&] { confirm(); }), 700ms);
@@ -909,6 +922,27 @@ TEST_F(Borrower, waits_5_ms_for_any_server_but_1_ms_if_it_can_only_watch_some) {
     EXPECT_EQ(wait_any({&lock, &other}), 5ms);
     EXPECT_EQ(there.watched, 2U);
     EXPECT_EQ(wait_any({&lock, &other}, 2ms), 2ms);
+}
+
+TEST_F(Borrower, gives_a_source_no_streams_of_another_kind_to_wait_for) {
+    fake_server elsewhere;
+    transport other{
+        std::make_shared<server_access<one_thread_clock>>(session{{}, {}, std::make_shared<fake_source>(elsewhere)})};
+    other.execute(ping, in(1s), ec);
+    EXPECT_EQ(wait_any({&lock, &other}), 1ms);
+    EXPECT_EQ(elsewhere.watched, 1U);
+    EXPECT_EQ(there.watched, 0U);
+    lock.execute(ping, in(1s), ec);
+    EXPECT_EQ(wait_any({&lock, &other}), 1ms);
+    EXPECT_EQ(there.watched, 1U);
+}
+
+TEST_F(Borrower, can_be_used_after_the_wait_for_any_server_has_thrown) {
+    lock.execute(ping, in(1s), ec);
+    there.while_watching = [] { throw std::bad_alloc{}; };
+    EXPECT_THROW(wait_any({&lock}), std::bad_alloc);
+    lock.execute(ping, in(1s), ec);
+    EXPECT_FALSE(ec);
 }
 
 TEST_F(Borrower, the_wait_for_any_server_ends_when_another_thread_stops_reading) {

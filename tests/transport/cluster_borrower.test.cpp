@@ -596,6 +596,14 @@ TEST_F(ClusterBorrower, leaves_a_master_that_was_replaced_and_only_misses_its_re
     EXPECT_TRUE(is_served());
 }
 
+TEST_F(ClusterBorrower, leaves_a_master_that_was_replaced_while_it_is_stuck_in_a_script) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv&) { return "-BUSY Redis is busy running a script.\r\n"; };
+    master = 5;
+    EXPECT_FALSE(is_served());
+    EXPECT_TRUE(is_served());
+}
+
 TEST_F(ClusterBorrower, a_forked_child_knows_the_nodes_that_its_parent_has_found) {
     master = 5;
     seed_count = 1;

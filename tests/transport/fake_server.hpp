@@ -101,6 +101,7 @@ struct fake_server {
     std::function<void()> while_connecting{};
     std::function<void()> while_sending{};
     std::function<void()> while_receiving{};
+    std::function<void()> while_watching{};
 
     // Calls of the streams' members.
     int connects = 0;
@@ -229,6 +230,7 @@ public:
         : to_{to} {}
     std::unique_ptr<stream> make() const override { return std::make_unique<fake_stream>(to_); }
     void wait_any(std::span<stream* const> which, time_point until) const override {
+        run_step(to_.while_watching);
         to_.watched = which.size();
         waiting_clock::time = std::max(waiting_clock::time, until);
     }

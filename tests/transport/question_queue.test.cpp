@@ -301,6 +301,30 @@ TEST_F(QuestionQueue, without_a_connection_questions_end_and_releases_wait) {
     EXPECT_NE(send().find("EVAL"), std::string::npos);
 }
 
+// Otherwise each of thousands of releases in an outage would go through all the others.
+TEST_F(QuestionQueue, a_failed_attempt_to_connect_passes_over_the_releases_that_an_earlier_one_has_seen) {
+    const auto fail = [&] { all.refuse_unsent({}, errc::unreachable, why, set_clock::now()); };
+    const std::array old{release(), release()};
+    fail();
+    old[0]->was_refused = old[1]->was_refused = false;
+    const auto asked = ask({"GET", "a"});
+    const auto newer = release();
+    fail();
+    EXPECT_FALSE(old[0]->was_refused || old[1]->was_refused);
+    EXPECT_TRUE(newer->was_refused);
+    EXPECT_EQ(asked->ec, errc::unreachable);
+
+    send();
+    const auto behind_those_sent = ask({"GET", "a"});
+    fail();
+    EXPECT_EQ(behind_those_sent->ec, errc::unreachable);
+    const auto last = release();
+    fail();
+    all.lose_stream(errc::unknown_outcome, why, false);
+    fail();
+    EXPECT_TRUE(old[0]->was_refused) << "it is in front again";
+}
+
 TEST_F(QuestionQueue, a_release_goes_out_again_until_it_is_answered) {
     const auto given_back = release();
     const auto octets = send();

@@ -108,6 +108,10 @@ public:
         if (extra) {
             first->patience = std::min(first->patience, busy_machine + 2 * trip);
             second->patience = first->patience + longest;
+        } else if (stop().stop_requested()) { // on the shared connection, WAIT would hold up the caller's own release
+            ec = errc::unreachable;
+            reason_ = "a stop was requested";
+            return {};
         }
         auto& over = extra ? *extra : common();
         over.ask(first, deadline);
@@ -298,24 +302,31 @@ public:
         constexpr std::chrono::milliseconds moment{1};  // a wait for streams does not notice other threads' calls
         borrower& first = *which.front();
         std::vector<stream*> watched;
+        const stream_source* source = nullptr;
         std::vector<bool> leads;
+        leads.reserve(which.size());
+        // Also after an exception: nobody could use a connection whose lead is not given back.
+        const auto give_back = [which](const std::vector<bool>* taken) {
+            for (std::size_t i = 0; i < taken->size(); ++i) {
+                borrower& each = *which[i];
+                each.common().give_lead_back(each.next_posted(), (*taken)[i]);
+            }
+        };
+        const std::unique_ptr<std::vector<bool>, decltype(give_back)> at_the_end{&leads, give_back};
         for (borrower* const each : which) {
             auto* const its = each->common().take_lead(each->next_posted(), first.bell_);
             leads.push_back(its != nullptr);
-            if (its != nullptr) {
+            if (its != nullptr && (source == nullptr || source->kind() == each->of_->to.source().kind())) {
+                source = &each->of_->to.source();
                 watched.push_back(its);
             }
         }
         const auto now = Clock::now();
-        if (watched.empty()) {
+        if (source == nullptr) {
             first.bell_->sleep_until(std::min(until, now + longest));
         } else {
             const bool are_all = watched.size() == which.size();
-            first.of_->to.source().wait_any(watched, std::min(until, now + (are_all ? longest : moment)));
-        }
-        for (std::size_t i = 0; i < which.size(); ++i) {
-            borrower& each = *which[i];
-            each.common().give_lead_back(each.next_posted(), leads[i]);
+            source->wait_any(watched, std::min(until, now + (are_all ? longest : moment)));
         }
     }
 

@@ -310,8 +310,7 @@ private:
         if (!answer.is_error()) {
             return std::nullopt;
         }
-        // A master that is cut off misses its replicas long before it says CLUSTERDOWN.
-        if (may_be_replaced(answer, by) || protocol::has_code(answer.text(), "NOREPLICAS")) {
+        if (may_be_replaced(answer, by) || protocol::may_be_cut_off(answer.text())) {
             here().suspect(by);
         } else if (protocol::has_code(answer.text(), "MOVED")) {
             here().note_move(); // more slots have probably moved

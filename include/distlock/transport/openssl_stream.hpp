@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/endpoint.hpp"
+#include "distlock/transport/socket_stream.hpp"
 #include "distlock/transport/stream.hpp"
 
 #include <openssl/bio.h>
@@ -282,12 +283,17 @@ public:
         }
         plain_->wait_any(below, until);
     }
+    const void* kind() const noexcept override {
+        return plain_->kind() == socket_streams{}.kind() ? static_cast<const void*>(&over_sockets) : this;
+    }
     time_point now() const override { return plain_->now(); }
     std::shared_ptr<const stream_source> over(const std::shared_ptr<const stream_source>& plain) const override {
         return std::make_shared<const openssl_streams>(plain, context_, server_name_);
     }
 
 private:
+    static inline char over_sockets = 0;
+
     std::shared_ptr<const stream_source> plain_;
     std::shared_ptr<SSL_CTX> context_;
     std::string server_name_;

@@ -210,6 +210,7 @@ public:
     bool lose_stream(std::error_code ec, const words& why, bool by_server) noexcept {
         // Attempts that are held back would be held back on the next connection too, for as long as writes are paused.
         const bool ends_attempts = is_far_behind();
+        refused_up_to_ = nullptr;
         for (auto rest = out_.size() - gone_; !asked_.empty() && rest >= asked_.last()->sent_size;) {
             rest -= asked_.last()->sent_size; // the server has not seen an octet of it
             asked_.last()->sent_at = {};
@@ -259,13 +260,15 @@ public:
     void refuse_unsent(const reply& answer, std::error_code ec, const words& why, time_point begun_at) noexcept {
         constexpr std::chrono::milliseconds long_before{50};
         const auto latest = begun_at + long_before;
-        for (auto* next = unsent_.first(); next != nullptr;) {
+        for (auto* next = refused_up_to_ != nullptr ? refused_up_to_->next.get() : unsent_.first(); next != nullptr;) {
             auto& each = *std::exchange(next, next->next.get());
             if (each.asked_at < latest) {
                 each.was_refused = true;
                 if (!each.is_release) {
                     each.coming = copy_of(answer);
                     settle(unsent_.take(each), ec, why);
+                } else if (each.before == refused_up_to_) {
+                    refused_up_to_ = &each;
                 }
             }
         }
@@ -388,6 +391,7 @@ private:
             return;
         }
         chain<question_type> waiting;
+        refused_up_to_ = nullptr;
         constexpr std::size_t enough = 65'536;
         while (out_.size() < enough && (kept_.has_next() || may_send_next(only_releases))) {
             auto next = kept_.has_next() ? kept_.take_next() : unsent_.take_first();
@@ -425,6 +429,8 @@ private:
     std::uint64_t searched_for_ = 0;                       // this stream has got all releases that were unsent
     std::string_view refusal_;                             // of the latest release: a string literal
     std::vector<const protocol::script*> texts_under_way_; // of releases in asked_
+    // unsent_ begins with releases up to this one that refuse_unsent() has seen. In an outage each of thousands would search all the others.
+    const question_type* refused_up_to_ = nullptr;
     bool shares_texts_ = true;
     bool was_text_refused_ = false; // since the server last had answered everything
     bool may_have_sleepers_ = false;

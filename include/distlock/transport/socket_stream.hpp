@@ -86,7 +86,11 @@ public:
         }
         detail::wait_for(entries, until);
     }
+    const void* kind() const noexcept override { return &sockets; }
     time_point now() const override { return lease_clock::now(); }
+
+private:
+    static inline char sockets = 0; // not const, so that no linker merges it with another
 };
 
 } // namespace distlock

@@ -45,10 +45,13 @@ private:
 /// Makes streams to one server.
 class simulated_streams final : public stream_source {
 public:
+    static inline char simulated = 0;
+
     simulated_streams(client& whose, site& to);
 
     std::unique_ptr<stream> make() const override { return std::make_unique<octet_stream>(to_, dice_); }
     void wait_any(std::span<stream* const> which, time_point until) const override;
+    const void* kind() const noexcept override { return &simulated; }
     time_point now() const override { return virtual_clock::now(); }
 
 private:
