@@ -13,7 +13,6 @@
 #include <distlock/sentinel.hpp>
 #include <distlock/transport/client_identity.hpp>
 #include <distlock/transport/hiredis_reader.hpp>
-#include <distlock/transport/map_order.hpp>
 #include <distlock/transport/session.hpp>
 #include <distlock/transport/slot_map.hpp>
 
@@ -118,8 +117,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
     for (const auto& each : whole) {
         distlock::ask_all(each);
     }
-    distlock::detail::map_order order;
-    distlock::expect(order.accepts(octets) && order.accepts(octets), "no map is older than itself");
+    distlock::detail::highest_epoch_in(octets);
     for (auto rest = octets; !rest.empty();) {
         distlock::read_all(distlock::detail::split_off(rest, '\n'));
     }

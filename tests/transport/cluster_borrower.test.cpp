@@ -73,34 +73,68 @@ protected:
     std::error_code ec;
 };
 
-TEST_F(ClusterBorrower, nodes_that_are_cut_off_do_not_lead_back_to_a_master_that_was_replaced) {
-    for (std::size_t i = 0; i < servers.size(); ++i) {
-        servers.at(i).answer = [is_cut_off = i >= 3](const test::resp::argv& words) -> std::string {
-            const std::string nodes =
-                is_cut_off ? "old n:3 master - 0 0 1 connected 0-16383\nnew n:0 slave old 0 0 1 connected\n"
-                           : "old n:3 master,fail - 0 0 1 connected\nnew n:0 master - 0 0 2 connected 0-16383\n";
-            return words[1] == "NODES"
-                       ? '$' + std::to_string(nodes.size()) + "\r\n" + nodes + "\r\n"
-                       : "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$1\r\nn\r\n:" + std::to_string(is_cut_off ? 3 : 0) + "\r\n";
+/// Nodes 0 to 2 know that node 0 has taken over from node 3. The others are cut off.
+class ClusterAfterTakeover : public ClusterBorrower {
+protected:
+    ClusterAfterTakeover() {
+        for (std::size_t i = 0; i < servers.size(); ++i) {
+            i < 3 ? give_map(i, 0, 2) : give_map(i, 3, 1);
+        }
+    }
+    void give_map(std::size_t node, int its_master, int epoch) {
+        servers.at(node).answer = [=](const test::resp::argv& words) -> std::string {
+            const auto listed = "id n:0 master - 0 0 " + std::to_string(epoch) + " connected 0-16383\n";
+            return words[0] != "CLUSTER" ? ":1\r\n"
+                   : words[1] == "NODES"
+                       ? '$' + std::to_string(listed.size()) + "\r\n" + listed + "\r\n"
+                       : "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$1\r\nn\r\n:" + std::to_string(its_master) + "\r\n";
         };
     }
-    const auto nodes = make_nodes();
-    std::string why;
-    std::optional<reply> refusal;
-    const auto port_by_new_map = [&] {
+    int master_by_new_map() {
+        std::optional<reply> refusal;
         nodes->suspect();
         return nodes->master_of(0, no_deadline, {}, why, refusal)->address.port;
-    };
-    for (std::size_t turn = 0; turn < 2 * servers.size(); ++turn) {
-        EXPECT_EQ(port_by_new_map(), 0);
+    }
+
+    const std::unique_ptr<cluster_nodes<test::one_thread_clock>> nodes = make_nodes();
+    std::string why;
+};
+
+TEST_F(ClusterAfterTakeover, nodes_that_are_cut_off_do_not_lead_back_to_the_old_master) {
+    for (std::size_t turn = 0; turn < 3 * servers.size(); ++turn) {
+        EXPECT_EQ(master_by_new_map(), 0);
+        test::waiting_clock::time += 2s;
     }
     EXPECT_EQ(why, "");
-    for (std::size_t i = 0; i < 3; ++i) {
-        servers.at(i).answer = [](const test::resp::argv&) { return "-LOADING not yet\r\n"; };
+}
+
+TEST_F(ClusterAfterTakeover, the_old_master_may_take_over_again) {
+    ASSERT_EQ(master_by_new_map(), 0);
+    for (std::size_t i = 0; i < servers.size(); ++i) {
+        give_map(i, 3, 3);
     }
-    nodes->suspect(nodes->at({"n", 5}));
-    EXPECT_EQ(port_by_new_map(), 0);
+    EXPECT_EQ(master_by_new_map(), 3);
+}
+
+TEST_F(ClusterAfterTakeover, an_older_map_counts_once_no_node_has_had_a_newer_one_for_a_time_out) {
+    ASSERT_EQ(master_by_new_map(), 0);
+    for (std::size_t i = 0; i < servers.size(); ++i) {
+        give_map(i, 3, 1);
+    }
+    EXPECT_EQ(master_by_new_map(), 0);
     EXPECT_TRUE(why.ends_with(": its map is older than ours")) << why;
+    test::waiting_clock::time += 900ms;
+    EXPECT_EQ(master_by_new_map(), 0);
+    test::waiting_clock::time += 100ms;
+    EXPECT_EQ(master_by_new_map(), 3);
+}
+
+TEST_F(ClusterAfterTakeover, a_master_that_is_stuck_in_a_script_is_left_if_it_was_replaced) {
+    ASSERT_TRUE(is_served());
+    servers[0].answer = [](const test::resp::argv&) { return "-BUSY Redis is busy running a script.\r\n"; };
+    give_map(1, 2, 3);
+    EXPECT_FALSE(is_served());
+    EXPECT_TRUE(is_served());
 }
 
 TEST_F(ClusterBorrower, a_stop_ends_the_search_for_the_slot_map) {
@@ -596,12 +630,12 @@ TEST_F(ClusterBorrower, leaves_a_master_that_was_replaced_and_only_misses_its_re
     EXPECT_TRUE(is_served());
 }
 
-TEST_F(ClusterBorrower, leaves_a_master_that_was_replaced_while_it_is_stuck_in_a_script) {
+TEST_F(ClusterBorrower, stays_with_a_master_that_is_stuck_in_a_script_if_maps_have_no_date) {
     ASSERT_TRUE(is_served());
     servers[0].answer = [](const test::resp::argv&) { return "-BUSY Redis is busy running a script.\r\n"; };
     master = 5;
     EXPECT_FALSE(is_served());
-    EXPECT_TRUE(is_served());
+    EXPECT_FALSE(is_served());
 }
 
 TEST_F(ClusterBorrower, a_forked_child_knows_the_nodes_that_its_parent_has_found) {

@@ -110,5 +110,14 @@ TEST(SlotMap, takes_no_nonsense) {
     EXPECT_EQ(shown(reply::error("ERR unknown command")), "");
 }
 
+TEST(SlotMap, the_highest_config_epoch_dates_a_map) {
+    EXPECT_EQ(highest_epoch_in("a 127.0.0.1:7000@17000 myself,master - 90 91 2 connected 92-16383\n"
+                               "b 127.0.0.1:7001@17001,host master - 93 94 7 connected 0-91\n"
+                               "c 127.0.0.1:7002@17002 master,fail - 95 96 1 disconnected\n"),
+              7U);
+    EXPECT_EQ(highest_epoch_in("NOPERM this user has no permissions to run the 'cluster|nodes' command"), 0U);
+    EXPECT_EQ(highest_epoch_in(""), 0U);
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -310,7 +310,10 @@ private:
         if (!answer.is_error()) {
             return std::nullopt;
         }
-        if (may_be_replaced(answer, by) || protocol::may_be_cut_off(answer.text())) {
+        // A master that is cut off misses its replicas long before it says CLUSTERDOWN. One that is stuck in a script notices nothing. But it is
+        // usually the right one, so that is not worth the risk of an old map.
+        if (may_be_replaced(answer, by) || protocol::has_code(answer.text(), "NOREPLICAS") ||
+            (protocol::has_code(answer.text(), "BUSY") && here().has_dated_map())) {
             here().suspect(by);
         } else if (protocol::has_code(answer.text(), "MOVED")) {
             here().note_move(); // more slots have probably moved

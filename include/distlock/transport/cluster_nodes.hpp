@@ -123,6 +123,8 @@ public:
         const std::lock_guard guard{monitor_};
         return !ever_listed_.empty();
     }
+    /// True if a search would recognise a map that is older than the present one.
+    bool has_dated_map() const noexcept { return has_dated_map_; }
     /// Returns the slot's master by the present map; nullptr if that has none.
     const node* last_master_of(std::uint16_t slot) {
         const std::lock_guard guard{monitor_};
@@ -285,6 +287,7 @@ private:
         } else {
             const auto* const before = masters_[slot];
             learn(found.ranges);
+            has_dated_map_ = found.epoch != 0;
             failure_.reset();
             if (before == nullptr || masters_[slot] == before) {
                 // That node may be cut off, and out of date. So may most others: a failover only needs most masters. So all take turns.
@@ -362,6 +365,7 @@ private:
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     time_point learned_at_{};
+    std::atomic<bool> has_dated_map_{false};
     bool is_stale_ = true;
     bool doubts_all_ = false; // not only the slots of nodes that have failed
     // A node that has failed is in doubt until so many searches have ended.

@@ -130,4 +130,19 @@ inline std::vector<slot_range> slot_ranges_in(const reply& answer, std::string_v
     return found;
 }
 
+/// Reads the reply to CLUSTER NODES, and returns its highest config epoch; 0 if it has none. A master that takes over slots gets an epoch above
+/// all others, so this dates a node's slot map. It is the seventh field of each line (https://redis.io/commands/cluster-nodes).
+inline std::uint64_t highest_epoch_in(std::string_view nodes) {
+    constexpr int fields_before = 6;
+    std::uint64_t highest = 0;
+    while (!nodes.empty()) {
+        auto line = split_off(nodes, '\n');
+        for (int i = 0; i < fields_before; ++i) {
+            split_off(line, ' ');
+        }
+        highest = std::max(highest, number_in<std::uint64_t>(split_off(line, ' ')).value_or(0));
+    }
+    return highest;
+}
+
 } // namespace distlock::detail
