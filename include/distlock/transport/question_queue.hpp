@@ -375,10 +375,8 @@ private:
     }
 
     /// A release is never held back, because its caller may not stay to send it.
-    bool may_send_next(bool only_releases) const noexcept {
-        const auto* const next = unsent_.first();
-        return next != nullptr && (only_releases || next->is_release ||
-                                   !(kept_.go_first(moved_at_) || (next->takes_a_lock && is_far_behind())));
+    bool is_held_back(const question_type& next) const noexcept {
+        return !next.is_release && (kept_.go_first(moved_at_) || (next.takes_a_lock && is_far_behind()));
     }
 
     /// Joins unsent commands, so that they are sent together. Not too many, because even a slow network has to take them within one time-out.
@@ -390,13 +388,22 @@ private:
             searched_for_ == stream) { // after an outage thousands of commands wait, and each would search all of them
             return;
         }
-        chain<question_type> waiting;
         refused_up_to_ = nullptr;
         constexpr std::size_t enough = 65'536;
-        while (out_.size() < enough && (kept_.has_next() || may_send_next(only_releases))) {
-            auto next = kept_.has_next() ? kept_.take_next() : unsent_.take_first();
-            if (only_releases && (!next->is_release || next->cuts > 0)) { // only a real server's cuts should count
-                waiting.push_back(std::move(next));
+        const auto awaits_login = [only_releases](const question_type& each) {
+            return only_releases && (!each.is_release || each.cuts > 0); // only a real server's cuts should count
+        };
+        auto* at = unsent_.first();
+        while (out_.size() < enough) {
+            while (at != nullptr && awaits_login(*at)) {
+                at = at->next.get();
+            }
+            if (!kept_.has_next() && (at == nullptr || is_held_back(*at))) {
+                break;
+            }
+            auto next = kept_.has_next() ? kept_.take_next() : unsent_.take(*std::exchange(at, at->next.get()));
+            if (awaits_login(*next)) { // a kept one
+                unsent_.push_front(std::move(next));
                 continue;
             }
             try {
@@ -415,10 +422,7 @@ private:
             next->was_sent_early = only_releases;
             asked_.push_back(std::move(next));
         }
-        searched_for_ = unsent_.empty() ? stream : 0;
-        while (!waiting.empty()) {
-            unsent_.push_front(waiting.take(*waiting.last()));
-        }
+        searched_for_ = at == nullptr ? stream : 0;
     }
 
     calling_mutex<Clock>& monitor_;
