@@ -93,6 +93,8 @@ TEST(Url, what_is_malformed_is_refused_without_being_shown) {
                                   "redis://::1",
                                   "redis://u:%zz@h",
                                   "redis://u:%4@h",
+                                  "redis://h%00x",
+                                  "unix:///run/a%00b",
                                   "redis://u:%@h",
                                   "redis://u:%-1@h",
                                   "redis://u:%+1@h",

@@ -155,6 +155,9 @@ inline endpoint parse_url(std::string_view url) {
             out.database = detail::url_number(path.substr(1), 65535, bad_database);
         }
     }
+    if ((out.host + out.path).find('\0') != std::string::npos) { // the system would cut the name there
+        detail::refuse_url("the host or the path has a %00 in it");
+    }
     if (!query.empty()) {
         if (!query.starts_with("db=")) {
             detail::refuse_url("it has a parameter that is unknown, or does not fit its scheme (db fits every one)");
