@@ -325,6 +325,15 @@ TEST_F(QuestionQueue, a_failed_attempt_to_connect_passes_over_the_releases_that_
     EXPECT_TRUE(old[0]->was_refused) << "it is in front again";
 }
 
+TEST_F(QuestionQueue, a_command_in_front_of_a_refused_release_is_not_passed_over) {
+    const auto asked = ask({"GET", "a"});
+    asked->asked_at += 1s;
+    release();
+    all.refuse_unsent({}, errc::unreachable, why, set_clock::now());
+    all.refuse_unsent({}, errc::unreachable, why, set_clock::now() + 1s);
+    EXPECT_EQ(asked->ec, errc::unreachable);
+}
+
 TEST_F(QuestionQueue, a_release_goes_out_again_until_it_is_answered) {
     const auto given_back = release();
     const auto octets = send();

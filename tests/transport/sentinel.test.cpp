@@ -525,6 +525,36 @@ TEST_P(DistantSentinels, other_sentinels_are_asked_if_the_master_answers_nothing
     EXPECT_LT(time_to_reach(new_master), 4000);
 }
 
+class DistantSentinelsOfARefusingMaster : public DistantSentinels {
+protected:
+    /// Only the first sentinel names the old master. Returns true if the new one gets a command within four seconds.
+    bool is_left_after(const std::string& refusal) {
+        name(old_master, 1, sentinels);
+        connect();
+        name(new_master, 2, sentinels.subspan(1));
+        at[old_master].answer = [refusal](const resp::argv&) { return refusal; };
+        for (int i = 0; i < 20; ++i) {
+            waiting_clock::time += 200ms;
+            std::error_code ec;
+            lock.execute(std::array<std::string_view, 1>{"GET"}, waiting_clock::now() + 5s, ec);
+        }
+        return at[new_master].has_heard({"GET"});
+    }
+};
+INSTANTIATE_TEST_SUITE_P(Near, DistantSentinelsOfARefusingMaster, ::testing::Values(0));
+
+TEST_P(DistantSentinelsOfARefusingMaster, the_others_are_asked_if_it_misses_its_replicas) {
+    EXPECT_TRUE(is_left_after("-NOREPLICAS Not enough good replicas to write.\r\n"));
+}
+
+TEST_P(DistantSentinelsOfARefusingMaster, the_others_are_asked_if_it_is_stuck_in_a_script) {
+    EXPECT_TRUE(is_left_after("-BUSY Redis is busy running a script.\r\n"));
+}
+
+TEST_P(DistantSentinelsOfARefusingMaster, the_others_are_not_asked_after_an_ordinary_error) {
+    EXPECT_FALSE(is_left_after("-WRONGTYPE Operation against a key holding the wrong kind of value\r\n"));
+}
+
 TEST_P(DistantSentinels, other_sentinels_are_asked_if_the_master_is_loading) {
     name(old_master, 1, sentinels);
     connect();
