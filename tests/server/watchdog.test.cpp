@@ -656,12 +656,13 @@ TEST_F(Watchdog, extend_reports_a_loss_while_the_locks_credentials_hang) {
     token_service service;
     hiredis_connection stuck{url, service.options()};
     watchdog_type healthy{url};
-    lock_type lock{stuck, "k", {.ttl = 900ms, .watchdog = &healthy, .observe = &seen}};
+    // Without max_hold the watchdog could renew between two calls, and there would be no loss to report.
+    lock_type lock{stuck, "k", {.ttl = 900ms, .max_hold = 900ms, .watchdog = &healthy, .observe = &seen}};
     lock.lock();
     service.hangs = true;
     stuck.drop();
-    const std::jthread owner{[&] {
-        for (std::error_code ec; lock.owns_lock();) {
+    const std::jthread owner{[&](const std::stop_token& stop) {
+        for (std::error_code ec; lock.owns_lock() && !stop.stop_requested();) {
             lock.extend(100ms, ec);
         }
     }};
