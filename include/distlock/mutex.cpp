@@ -255,7 +255,8 @@ std::string take_parameter(std::string& url, std::string_view name) {
 
 hiredis_options options_in(std::string& url) {
     hiredis_options options;
-    if (const auto most = take_parameter(url, "connections"); !most.empty()) {
+    const auto length = url.size();
+    if (const auto most = take_parameter(url, "connections"); url.size() < length) {
         options.connections = detail::number_in<std::size_t>(most).value_or(0);
         if (options.connections == 0) {
             detail::refuse_url("connections has to be a number from 1 on");

@@ -5,6 +5,7 @@
 #include "distlock/detail/limits.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/detail/no_connection.hpp"
+#include "distlock/detail/scope_exit.hpp"
 #include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/lockable.hpp"
 #include "distlock/engine/outages.hpp"
@@ -19,7 +20,6 @@
 #include <concepts>
 #include <cstdint>
 #include <limits>
-#include <memory>
 #include <optional>
 #include <stop_token>
 #include <string>
@@ -215,8 +215,7 @@ private:
     /// Runs a step of taking or leaving the lock. It may notice a loss and run a callback that unlocks too. That must not end the turn meanwhile.
     template <class Step>
     auto undisturbed(Step step) {
-        const auto reset = [](bool* flag) { *flag = false; };
-        const std::unique_ptr<bool, decltype(reset)> guard{&is_changing_hands_, reset};
+        const detail::scope_exit at_the_end{[this] { is_changing_hands_ = false; }};
         is_changing_hands_ = true;
         return step();
     }

@@ -205,6 +205,7 @@ public:
         plain_->wait_any(all, until);
     }
     time_point now() const override { return plain_->now(); }
+    std::string kind() const { return "counted"; } // a name that a later virtual function must not take
 
     mutable std::atomic<int> made{0};
 

@@ -91,7 +91,7 @@ TEST(MutexUrls, connections_can_be_limited) {
     }
     EXPECT_NE(asked.command({"INFO", "clients"}).text().find("connected_clients:2\r"), std::string::npos);
     asked.command({"DEL", "orders"});
-    for (const auto* const bad : {"0", "-1", "many"}) {
+    for (const auto* const bad : {"0", "-1", "many", ""}) {
         EXPECT_THROW(server{there.url_unix() + "?connections=" + bad}, std::system_error) << bad;
     }
 }

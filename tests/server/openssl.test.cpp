@@ -534,10 +534,10 @@ TEST_F(OpenSsl, RedlockWithTlsToOnlySomeMasters) {
 TEST_F(OpenSsl, OnlySourcesWithTheSameStreamsAreOfOneKind) {
     const auto one = with_tls().tls;
     const auto plain = socket_streams::shared();
-    EXPECT_EQ(plain->kind(), socket_streams::shared()->kind());
-    EXPECT_EQ(one->kind(), with_tls().tls->kind());
-    EXPECT_NE(one->kind(), plain->kind());
-    EXPECT_NE(one->over(one)->kind(), one->kind());
+    EXPECT_EQ(plain->kind_of_streams(), socket_streams::shared()->kind_of_streams());
+    EXPECT_EQ(one->kind_of_streams(), with_tls().tls->kind_of_streams());
+    EXPECT_NE(one->kind_of_streams(), plain->kind_of_streams());
+    EXPECT_NE(one->over(one)->kind_of_streams(), one->kind_of_streams());
 }
 
 TEST_F(OpenSsl, ACluster) {

@@ -129,6 +129,13 @@ TEST_F(ClusterAfterTakeover, an_older_map_counts_once_no_node_has_had_a_newer_on
     EXPECT_EQ(master_by_new_map(), 3);
 }
 
+TEST_F(ClusterAfterTakeover, a_node_that_hides_its_epoch_does_not_make_older_maps_count) {
+    give_map(2, 0, 0);
+    for (std::size_t turn = 0; turn < 3 * servers.size(); ++turn) {
+        EXPECT_EQ(master_by_new_map(), 0);
+    }
+}
+
 TEST_F(ClusterAfterTakeover, a_master_that_is_stuck_in_a_script_is_left_if_it_was_replaced) {
     ASSERT_TRUE(is_served());
     servers[0].answer = [](const test::resp::argv&) { return "-BUSY Redis is busy running a script.\r\n"; };

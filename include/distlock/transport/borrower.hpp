@@ -6,6 +6,7 @@
 #include "distlock/detail/crowds.hpp"
 #include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/fork.hpp"
+#include "distlock/detail/scope_exit.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/release_scripts.hpp"
@@ -306,17 +307,17 @@ public:
         std::vector<bool> leads;
         leads.reserve(which.size());
         // Also after an exception: nobody could use a connection whose lead is not given back.
-        const auto give_back = [which](const std::vector<bool>* taken) {
-            for (std::size_t i = 0; i < taken->size(); ++i) {
+        const scope_exit at_the_end{[&] {
+            for (std::size_t i = 0; i < leads.size(); ++i) {
                 borrower& each = *which[i];
-                each.common().give_lead_back(each.next_posted(), (*taken)[i]);
+                each.common().give_lead_back(each.next_posted(), leads[i]);
             }
-        };
-        const std::unique_ptr<std::vector<bool>, decltype(give_back)> at_the_end{&leads, give_back};
+        }};
         for (borrower* const each : which) {
             auto* const its = each->common().take_lead(each->next_posted(), first.bell_);
             leads.push_back(its != nullptr);
-            if (its != nullptr && (source == nullptr || source->kind() == each->of_->to.source().kind())) {
+            if (its != nullptr &&
+                (source == nullptr || source->kind_of_streams() == each->of_->to.source().kind_of_streams())) {
                 source = &each->of_->to.source();
                 watched.push_back(its);
             }

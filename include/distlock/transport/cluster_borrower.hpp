@@ -310,8 +310,8 @@ private:
         if (!answer.is_error()) {
             return std::nullopt;
         }
-        // A master that is cut off misses its replicas long before it says CLUSTERDOWN. One that is stuck in a script notices nothing. But it is
-        // usually the right one, so that is not worth the risk of an old map.
+        // A master that is cut off misses its replicas long before it says CLUSTERDOWN. One that is stuck in a script may have been replaced too, but
+        // usually has not. So BUSY only starts a search that can tell an old map, which could lead away from the right master.
         if (may_be_replaced(answer, by) || protocol::has_code(answer.text(), "NOREPLICAS") ||
             (protocol::has_code(answer.text(), "BUSY") && here().has_dated_map())) {
             here().suspect(by);

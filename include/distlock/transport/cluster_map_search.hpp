@@ -43,7 +43,7 @@ public:
 
     struct result {
         std::vector<slot_range> ranges{};     ///< empty if there is no map
-        std::uint64_t epoch = 0;              ///< of that map; 0 if the node does not say
+        bool is_dated = false;                ///< its node has told us the map's epoch
         std::vector<const node*> in_vain{};   ///< were asked, but have not given it
         std::string why = "no reply in time"; ///< there is no map
         std::optional<reply> refusal{};       ///< of a node that will never give it, as for a wrong password
@@ -125,11 +125,12 @@ private:
         const auto answer = ec ? reply{} : one.by.finish(one.asked, {}, ec);
         const std::string address{one.by.address()};
         found.ranges = slot_ranges_in(answer, one.to.address.host);
-        found.epoch = highest_epoch_in(epochs.text());
-        if (!found.ranges.empty() && !accepts(found.epoch, one.to)) {
+        const auto epoch = highest_epoch_in(epochs.text());
+        if (!found.ranges.empty() && !accepts(epoch, one.to)) {
             found.ranges.clear();
             found.why = address + ": its map is older than ours";
         } else if (!found.ranges.empty()) {
+            found.is_dated = epoch != 0;
             std::erase(found.in_vain, &one.to);
             found.refusal.reset();
         } else if (answer.is_error()) {
@@ -144,20 +145,20 @@ private:
     }
 
     /// A node with an older map may be cut off, and name a master that has been replaced. But epochs can also fall for good, as when a cluster is
-    /// made anew. So its map counts if it gives it again after a command_timeout in which no node has had a newer one. All were asked meanwhile.
+    /// made anew. So its map counts if it gives it again after a command_timeout in which no node has given us a newer one.
     bool accepts(std::uint64_t epoch, const node& from) {
         const auto now = Clock::now();
         if (epoch != 0 && epoch < epoch_ &&
             now - behind_since_.try_emplace(&from, now).first->second < from.to->to.options().command_timeout) {
             return false;
         }
-        epoch_ = epoch;
+        epoch_ = epoch != 0 ? epoch : epoch_;
         behind_since_.clear();
         return true;
     }
 
     std::list<inquiry> open_;
-    std::uint64_t epoch_ = 0; // of the last map that has counted
+    std::uint64_t epoch_ = 0; // of the last dated map that has counted
     std::map<const node*, time_point> behind_since_;
 };
 

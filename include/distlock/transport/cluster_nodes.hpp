@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/scope_exit.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/endpoint.hpp"
 #include "distlock/protocol/server_errors.hpp"
@@ -262,11 +263,10 @@ private:
     /// Asks for the slot map, because of `slot`. Lets go of the monitor meanwhile.
     void search(std::unique_lock<typename Clock::monitor>& guard, std::uint16_t slot, time_point deadline,
                 const std::stop_token& stop) {
-        const auto end = [](cluster_nodes* of) {
-            of->is_searching_ = false;
-            of->monitor_.notify_all();
-        };
-        const std::unique_ptr<cluster_nodes, decltype(end)> at_the_end{this, end};
+        const scope_exit at_the_end{[this] {
+            is_searching_ = false;
+            monitor_.notify_all();
+        }};
         is_searching_ = true;
         is_stale_ = false;
         const auto begun = Clock::now();
@@ -287,7 +287,7 @@ private:
         } else {
             const auto* const before = masters_[slot];
             learn(found.ranges);
-            has_dated_map_ = found.epoch != 0;
+            has_dated_map_ = found.is_dated;
             failure_.reset();
             if (before == nullptr || masters_[slot] == before) {
                 // That node may be cut off, and out of date. So may most others: a failover only needs most masters. So all take turns.

@@ -283,8 +283,9 @@ public:
         }
         plain_->wait_any(below, until);
     }
-    const void* kind() const noexcept override {
-        return plain_->kind() == socket_streams{}.kind() ? static_cast<const void*>(&over_sockets) : this;
+    const void* kind_of_streams() const noexcept override {
+        return plain_->kind_of_streams() == socket_streams{}.kind_of_streams() ? static_cast<const void*>(&over_sockets)
+                                                                               : this;
     }
     time_point now() const override { return plain_->now(); }
     std::shared_ptr<const stream_source> over(const std::shared_ptr<const stream_source>& plain) const override {

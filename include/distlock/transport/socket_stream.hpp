@@ -86,7 +86,7 @@ public:
         }
         detail::wait_for(entries, until);
     }
-    const void* kind() const noexcept override { return &sockets; }
+    const void* kind_of_streams() const noexcept override { return &sockets; }
     time_point now() const override { return lease_clock::now(); }
 
 private:

@@ -51,7 +51,7 @@ public:
 
     std::unique_ptr<stream> make() const override { return std::make_unique<octet_stream>(to_, dice_); }
     void wait_any(std::span<stream* const> which, time_point until) const override;
-    const void* kind() const noexcept override { return &simulated; }
+    const void* kind_of_streams() const noexcept override { return &simulated; }
     time_point now() const override { return virtual_clock::now(); }
 
 private:
