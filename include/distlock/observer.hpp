@@ -48,6 +48,7 @@ public:
     virtual void lost(std::string_view /*key*/, loss_reason /*why*/) {}
     /// The lock was released after it had been held for `held`. unlock() does not wait for the server, so this is
     /// called during the next call on the lock, or when the lock is destroyed. `unknown`: the server's answer was lost.
+    /// If that call acquires, the next lease has begun by now. So do not release from here: the call would fail with errc::invalid_argument.
     virtual void released(std::string_view /*key*/, release_outcome /*outcome*/, duration /*held*/) {}
 };
 

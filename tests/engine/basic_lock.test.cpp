@@ -238,6 +238,27 @@ TEST_F(BasicLock, locking_is_not_refused_because_of_a_callback_that_has_just_end
     EXPECT_FALSE(ec);
 }
 
+TEST_F(BasicLock, locking_fails_if_the_notice_of_the_last_release_ends_the_new_lease) {
+    struct on_release : observer {
+        void released(std::string_view, release_outcome, duration) override {
+            std::exchange(once, [] {})();
+        }
+        std::function<void()> once;
+    } callback;
+    scripted_pipeline piped;
+    pipelined_lock observed{piped, "k", {.ttl = 10s, .observe = &callback}};
+    callback.once = [&] { observed.release(); };
+    for (int i = 0; i < 2; ++i) {
+        piped.expect(set(capture(token)));
+        piped.expect(del(same_as(token))).answers(yes());
+    }
+    observed.lock();
+    observed.unlock();
+    EXPECT_FALSE(observed.try_lock(ec));
+    EXPECT_EQ(ec, errc::invalid_argument);
+    EXPECT_NE(observed.last_error().find("released()"), std::string::npos);
+}
+
 TEST_F(BasicLock, locking_waits_for_another_threads_callback) {
     struct on_release : observer {
         void released(std::string_view, release_outcome, duration) override {

@@ -137,6 +137,19 @@ TEST_F(LockOrder, does_not_take_a_try_before_each_lock_for_a_chase) {
     }
 }
 
+TEST_F(LockOrder, a_round_only_follows_one_that_an_unlock_has_ended) {
+    order.note_unlock<test::manual_clock>(); // before the try, so it does not count
+    misses("b");
+    round("b", "a");
+    EXPECT_EQ(round("a", "b"), 0s);
+}
+
+TEST_F(LockOrder, a_lock_of_another_key_ends_the_chase) {
+    chase();
+    round("c", "a");
+    EXPECT_EQ(round("a", "b"), 0s);
+}
+
 TEST_F(LockOrder, forgets_the_chase_with_the_first_try_after_an_unlock) {
     chase();
     lock("a");

@@ -6,8 +6,11 @@
 #include "support/in_a_fork.hpp"
 #include "support/server_test.hpp"
 
+#include "distlock/cluster.hpp"
 #include "distlock/hiredis.hpp"
 #include "distlock/redis_lock.hpp"
+#include "distlock/redlock.hpp"
+#include "distlock/watchdog.hpp"
 
 #include <gtest/gtest.h>
 
@@ -110,6 +113,34 @@ TEST_F(Allocation, NoneForExtend) {
     lock.lock();
     EXPECT_EQ(steady([&] { EXPECT_TRUE(lock.extend()); }), 0U);
     EXPECT_EQ(lock.release(), release_outcome::released);
+}
+
+/// Constructs a watchdog and a lock, with each allocation failing in turn. Returns how many there are.
+template <template <class...> class Lock, class Conn>
+std::uint64_t failures_survived(Conn& conn) {
+    for (std::uint64_t n = 1;; ++n) {
+        const failing_allocation one{n};
+        try {
+            watchdog renews{conn};
+            const Lock lock{conn, "k", {.watchdog = &renews}};
+        } catch (const std::bad_alloc&) { // as it should
+        }
+        if (!one.has_failed()) {
+            return n - 1;
+        }
+    }
+}
+
+TEST_F(Allocation, OneThatFailsInAConstructorThrows) {
+    if (!test::allocations_are_ours) {
+        GTEST_SKIP() << "this sanitizer has its own operator new";
+    }
+    hiredis_connection redis{server().url_unix()};
+    EXPECT_GT(failures_survived<redis_lock>(redis), 0U);
+    cluster_connection cluster{{server().url_tcp()}};
+    EXPECT_GT(failures_survived<redis_lock>(cluster), 0U);
+    quorum<hiredis_connection> masters{{server().url_unix()}};
+    EXPECT_GT(failures_survived<redlock>(masters), 0U);
 }
 
 TEST_F(Allocation, OneThatFailsInAForkedChildDoesNotReleaseTheParentsLock) {

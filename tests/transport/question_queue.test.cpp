@@ -390,6 +390,18 @@ TEST_F(QuestionQueue, gives_a_large_release_more_time_after_each_connection_that
     EXPECT_EQ(small->patience, 1s);
 }
 
+TEST_F(QuestionQueue, sends_all_pieces_of_a_long_queue_of_releases_during_the_login) {
+    const std::string key(40'000, 'k');
+    handle last;
+    for (int i = 0; i < 3; ++i) {
+        last = ask({"EVAL", "text", "1", key}, true);
+    }
+    all.note_gone(all.next_octets(1, true, {}).size());
+    EXPECT_FALSE(last->is_sent());
+    all.next_octets(1, true, {});
+    EXPECT_TRUE(last->is_sent());
+}
+
 TEST_F(QuestionQueue, sends_a_long_queue_in_pieces) {
     const std::string large(40'000, 'x');
     const auto size = ask({large})->octets.size();

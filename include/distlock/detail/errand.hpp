@@ -5,6 +5,7 @@
 
 #include <memory>
 #include <mutex>
+#include <new>
 #include <optional>
 #include <utility>
 
@@ -35,7 +36,7 @@ private:
 template <class Result>
 class errand {
 public:
-    /// `call` must not throw. Throws std::system_error if the system cannot start another thread.
+    /// `call` may only throw std::bad_alloc, which gives `Result{}`. Throws std::system_error if the system cannot start another thread.
     template <class Call>
     explicit errand(Call call) {
         struct job {
@@ -44,7 +45,11 @@ public:
         };
         const auto run = [](void* raw) -> void* {
             const std::unique_ptr<job> mine{static_cast<job*>(raw)};
-            auto result = mine->call();
+            Result result{};
+            try {
+                result = mine->call();
+            } catch (const std::bad_alloc&) { // nobody could catch it on this thread
+            }
             const std::lock_guard guard{mine->its->monitor};
             mine->its->result = std::move(result);
             mine->its->monitor.notify_all();

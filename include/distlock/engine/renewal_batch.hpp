@@ -51,7 +51,7 @@ public:
         std::optional<lease_clock::duration> longest_turn{}; ///< if each renewal had to wait for the one before it
     };
 
-    explicit renewal_batch(Conn& conn) noexcept
+    explicit renewal_batch(Conn& conn)
         : conn_{conn}
         , server_{conn} {}
 

@@ -42,7 +42,7 @@ public:
     /// See exchange.
     static constexpr bool waits_for_releases = true;
 
-    explicit cluster_borrower(std::shared_ptr<nodes> of) noexcept
+    explicit cluster_borrower(std::shared_ptr<nodes> of)
         : of_{std::move(of)} {}
 
     reply execute(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {

@@ -4,6 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/detail/errand.hpp"
 #include "distlock/detail/fork.hpp"
+#include "distlock/detail/scope_exit.hpp"
 #include "distlock/endpoint.hpp"
 
 #include <netdb.h>
@@ -82,7 +83,7 @@ public:
 
 private:
     struct answer {
-        int code = 0;
+        int code = EAI_MEMORY;
         std::vector<socket_address> found{};
     };
 
@@ -108,16 +109,17 @@ private:
         hints.ai_flags = flags;
         addrinfo* all = nullptr;
         const int code = ::getaddrinfo(host.host.c_str(), std::to_string(host.port).c_str(), &hints, &all);
-        for (const auto* each = code == 0 ? all : nullptr; each != nullptr; each = each->ai_next) {
+        if (code != 0) {
+            return code;
+        }
+        const scope_exit at_the_end{[all] { ::freeaddrinfo(all); }};
+        for (const auto* each = all; each != nullptr; each = each->ai_next) {
             socket_address address;
             std::memcpy(&address.octets, each->ai_addr, each->ai_addrlen);
             address.size = each->ai_addrlen;
             out.push_back(address);
         }
-        if (code == 0) {
-            ::freeaddrinfo(all);
-        }
-        return code;
+        return 0;
     }
 
     process_mark process_{};
