@@ -50,6 +50,18 @@ protected:
 
 using RenewalBatchPipelined = batch_test<scripted_pipeline>;
 
+struct pipeline_without_memory : scripted_pipeline {
+    static void drop() { run_out_of_memory(); }
+};
+using RenewalBatchWithoutMemory = batch_test<pipeline_without_memory>;
+
+TEST_F(RenewalBatchWithoutMemory, does_not_throw_if_even_dropping_the_connection_fails) {
+    expect_renewal("a").meanwhile(run_out_of_memory);
+    expect_renewal("b");
+    expect_renewal("c");
+    EXPECT_EQ(send(), confirmed_and_missed(0, 3));
+}
+
 TEST_F(RenewalBatchPipelined, sends_all_before_it_reads_a_reply) {
     expect_renewal("a").after(1ms).meanwhile([this] { EXPECT_EQ(redis.sent(), 3U); });
     expect_renewal("b").answers(reply::error("OOM command not allowed"));

@@ -93,7 +93,10 @@ public:
                 ask_in_turn(all);
             }
         } catch (const std::exception&) { // out of memory: renewals that were sent may have been applied
-            server_.drop();
+            try {
+                server_.drop();
+            } catch (const std::exception&) { // a transport that has not been used yet allocates here too
+            }
             for (auto& each : all) {
                 if (each.is_asked) {
                     no_answer(each, errc::unknown_outcome);
