@@ -79,6 +79,16 @@ TEST_F(BasicLock, give_back_ignores_min_hold) {
     EXPECT_EQ(kept.last_release(), release_outcome::released);
 }
 
+TEST_F(BasicLock, unlock_registers_no_destructor_for_its_thread) {
+    redis.expect(set(capture(token)));
+    expect_release();
+    std::jthread{[this] {
+        EXPECT_TRUE(lock.try_lock_for(1s));
+        lock.unlock();
+        EXPECT_EQ(detail::per_thread_if_made<detail::lock_order>(), nullptr) << "without memory, that would abort";
+    }}.join();
+}
+
 TEST_F(BasicLock, adopts_a_token_of_the_greatest_length) {
     expect_adoption();
     EXPECT_TRUE(lock.adopt(std::string(detail::longest_key, 't')));

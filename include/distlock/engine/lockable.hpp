@@ -95,7 +95,11 @@ protected:
     ~lockable() = default;
 
     /// To be called by unlock().
-    static void note_unlock() noexcept { per_thread<lock_order>().template note_unlock<Clock>(); }
+    static void note_unlock() noexcept {
+        if (auto* const order = per_thread_if_made<lock_order>()) {
+            order->template note_unlock<Clock>();
+        }
+    }
 
 private:
     Lock& self() noexcept { return static_cast<Lock&>(*this); }
