@@ -136,6 +136,26 @@ TEST_F(ClusterAfterTakeover, a_node_that_hides_its_epoch_does_not_make_older_map
     }
 }
 
+TEST_F(ClusterAfterTakeover, the_map_of_a_node_that_is_loading_does_not_count) {
+    servers[4].answer = [usual = servers[4].answer](const test::resp::argv& words) {
+        return words.back() == "NODES" ? "-LOADING Redis is loading the dataset in memory\r\n" : usual(words);
+    };
+    for (std::size_t turn = 0; turn < 3 * servers.size(); ++turn) {
+        EXPECT_EQ(master_by_new_map(), 0);
+        EXPECT_TRUE(nodes->has_dated_map());
+    }
+}
+
+TEST_F(ClusterAfterTakeover, a_node_that_forbids_the_question_for_epochs_still_gives_its_map) {
+    for (auto& each : servers) {
+        each.answer = [usual = each.answer](const test::resp::argv& words) {
+            return words.back() == "NODES" ? "-NOPERM no permissions to run 'cluster|nodes'\r\n" : usual(words);
+        };
+    }
+    EXPECT_EQ(master_by_new_map(), 0);
+    EXPECT_FALSE(nodes->has_dated_map());
+}
+
 TEST_F(ClusterAfterTakeover, a_master_that_is_stuck_in_a_script_is_left_if_it_was_replaced) {
     ASSERT_TRUE(is_served());
     servers[0].answer = [](const test::resp::argv&) { return "-BUSY Redis is busy running a script.\r\n"; };

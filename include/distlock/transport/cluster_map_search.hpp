@@ -122,7 +122,11 @@ private:
         }
         std::error_code ec;
         const auto epochs = one.by.finish(one.epochs, {}, ec);
-        const auto answer = ec ? reply{} : one.by.finish(one.asked, {}, ec);
+        auto answer = ec ? reply{} : one.by.finish(one.asked, {}, ec);
+        // The map of a node that cannot date it for now must not count. Redis 7.2 answers only CLUSTER SLOTS while it is loading.
+        if (epochs.is_error() && !protocol::temporary_code(epochs.text()).empty()) {
+            answer = epochs;
+        }
         const std::string address{one.by.address()};
         found.ranges = slot_ranges_in(answer, one.to.address.host);
         const auto epoch = highest_epoch_in(epochs.text());
