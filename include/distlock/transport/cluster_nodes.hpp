@@ -5,10 +5,10 @@
 #include "distlock/detail/scope_exit.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/endpoint.hpp"
-#include "distlock/protocol/server_errors.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/borrower.hpp"
 #include "distlock/transport/cluster_map_search.hpp"
+#include "distlock/transport/cluster_releases.hpp"
 #include "distlock/transport/connections.hpp"
 #include "distlock/transport/conversation.hpp"
 #include "distlock/transport/session.hpp"
@@ -21,7 +21,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <list>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -31,7 +30,6 @@
 #include <stop_token>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -55,19 +53,7 @@ public:
     }
     cluster_nodes(const cluster_nodes&) = delete;
     cluster_nodes& operator=(const cluster_nodes&) = delete;
-    /// Gives the kept releases to their masters' connections, whose destructors make a last attempt.
-    ~cluster_nodes() {
-        try {
-            for (const auto& each : releases_) {
-                if (const auto* const to = masters_[each.slot]) {
-                    const std::vector<std::string_view> argv{each.argv.begin(), each.argv.end()};
-                    std::error_code ec;
-                    borrower<Clock>{to->to}.entrust(argv, {}, ec);
-                }
-            }
-        } catch (...) { // out of memory, or thrown by a stream that the user has written
-        }
-    }
+    ~cluster_nodes() = default;
 
     crowds<Clock> waiting; ///< threads that wait for locks
 
@@ -168,98 +154,31 @@ public:
         return masters_[slot];
     }
 
-    // ---- releases
-
-    /// Keeps a release that was refused or not answered, and that no thread waits for. It is sent to its slot's master until one carries it out.
-    /// `undoes`: see question. `is_silent`: its caller has just waited for that master in vain.
+    /// See cluster_releases.
+    /// @{
+    bool has_releases() const noexcept { return !releases_.empty(); }
     void keep(std::span<const std::string_view> argv, std::uint16_t slot, typename borrower<Clock>::handle undoes,
               bool is_silent) {
         const std::lock_guard guard{monitor_};
-        releases_.push_back({{argv.begin(), argv.end()}, slot, std::move(undoes), Clock::now()});
-        if (is_silent) {
-            silent_at_[masters_[slot]] = Clock::now();
-        }
-        has_releases_ = true;
+        releases_.keep(argv, slot, std::move(undoes), is_silent);
     }
-    bool has_releases() const noexcept { return has_releases_; }
-    /// How long a release should wait for this slot's master, if that has just left another one unanswered: half of the time since. So a row of
-    /// releases waits only once, and a later one still reaches a master that is back. Returns nullopt if there is no such limit.
     std::optional<lease_clock::duration> patience_at(std::uint16_t slot) {
-        if (!has_releases_) {
+        if (!has_releases()) {
             return std::nullopt;
         }
-        constexpr std::chrono::seconds lately{2}; // later, another master may have taken over
         const std::lock_guard guard{monitor_};
-        const auto found = silent_at_.find(masters_[slot]);
-        const auto since = found != silent_at_.end() ? Clock::now() - found->second : lately;
-        return since < lately ? std::optional{since / 2} : std::nullopt;
+        return releases_.patience_at(slot);
     }
-    /// Sends kept releases and reads their replies, without waiting. A dead shard may have thousands, which get about a tenth of the time.
     void see_to_releases() {
-        constexpr std::chrono::milliseconds calm{100};
-        constexpr std::size_t many = 100;
-        if (!has_releases_) {
-            return;
+        if (has_releases()) {
+            const std::lock_guard guard{monitor_};
+            const auto node_at = [this](const node_address& where) -> const node& { return find_or_add(where); };
+            releases_.go_on(node_at, learned_at_, is_stale_);
         }
-        const std::lock_guard guard{monitor_};
-        const auto now = Clock::now();
-        if (releases_.size() > many && now < rests_until_) {
-            return;
-        }
-        std::vector<const node*> visited; // each only once, because for a dead one that is an attempt to connect
-        std::erase_if(releases_, [&](release& each) {
-            if (each.undoes && each.undoes->was_in_vain()) {
-                return true;
-            }
-            if (each.asked && std::ranges::find(visited, each.to) == visited.end()) {
-                visited.push_back(each.to);
-                each.by->go_on();
-            }
-            if (each.asked && each.asked->is_settled()) {
-                const auto& answer = each.asked->answer;
-                if (!each.asked->ec) {
-                    silent_at_.erase(each.to);
-                }
-                if (!each.asked->ec &&
-                    !(answer.is_error() && protocol::may_release_later(answer.text(), now - each.kept_at))) {
-                    return true;
-                }
-                if (const auto moving = slot_redirection_in(answer.text(), each.to->address.host);
-                    moving && moving->is_ask) {
-                    send(each, find_or_add(moving->to), true);
-                    return false;
-                }
-                is_stale_ = true; // the slot has moved, or its master is gone
-                each.asked.reset();
-            }
-            if (const auto* const to = masters_[each.slot];
-                to != nullptr && (to != each.master || (!each.asked && now - each.asked_at > calm))) {
-                send(each, *to, false);
-                each.master = to;
-            } else if (to == nullptr && now - learned_at_ >= std::chrono::seconds{1}) {
-                is_stale_ = true; // the slot may have a master by now, and no command may ask for it
-            }
-            return false;
-        });
-        has_releases_ = !releases_.empty();
-        constexpr std::chrono::seconds longest_rest{1}; // the process may have been paused meanwhile
-        const auto ended = Clock::now();
-        rests_until_ = ended + std::min<lease_clock::duration>(9 * (ended - now), longest_rest);
     }
+    /// @}
 
 private:
-    struct release {
-        std::vector<std::string> argv;
-        std::uint16_t slot;
-        typename borrower<Clock>::handle undoes;
-        time_point kept_at;
-        time_point asked_at{};
-        const node* to = nullptr;     // that was asked
-        const node* master = nullptr; // of the slot at that time
-        std::unique_ptr<borrower<Clock>> by{};
-        typename borrower<Clock>::handle asked{};
-    };
-
     /// Asks for the slot map, because of `slot`. Lets go of the monitor meanwhile.
     void search(std::unique_lock<typename Clock::monitor>& guard, std::uint16_t slot, time_point deadline,
                 const std::stop_token& stop) {
@@ -315,17 +234,6 @@ private:
         return found;
     }
 
-    static void send(release& which, const node& to, bool is_asking) {
-        which.by = std::make_unique<borrower<Clock>>(to.to);
-        if (is_asking) {
-            which.by->ask_before_next();
-        }
-        const std::vector<std::string_view> argv{which.argv.begin(), which.argv.end()};
-        which.asked = which.by->ask_to_release(argv);
-        which.asked_at = Clock::now();
-        which.to = &to;
-    }
-
     /// Takes a new slot map. The caller holds the monitor.
     void learn(const std::vector<slot_range>& ranges) {
         std::vector<const node*> masters(slots_of_a_cluster);
@@ -374,10 +282,7 @@ private:
     map_search<Clock> search_;                                                 // used by the thread that is searching
     std::uint64_t searches_ = 0;                                               // how many have ended
     std::optional<typename map_search<Clock>::result> failure_{std::in_place}; // of the last one
-    std::list<release> releases_;
-    std::map<const node*, time_point> silent_at_; // see patience_at()
-    time_point rests_until_{};                    // see see_to_releases()
-    std::atomic<bool> has_releases_{false};
+    cluster_releases<Clock> releases_{masters_}; // last, because its destructor needs the nodes and the map
 };
 
 } // namespace distlock::detail
