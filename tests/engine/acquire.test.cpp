@@ -156,6 +156,12 @@ TEST_F(Acquire, waits_that_overflow_are_refused_before_a_byte_is_sent) {
     EXPECT_FALSE(lock.try_lock_until(std::chrono::sys_time<std::chrono::hours>::max(), ec));
     EXPECT_EQ(ec, errc::invalid_argument);
     EXPECT_THROW(static_cast<void>(lock.try_lock_for(std::chrono::hours::max())), std::system_error);
+    try {
+        static_cast<void>(lock.try_lock_until(std::chrono::sys_time<std::chrono::hours>::max()));
+        ADD_FAILURE() << "no exception";
+    } catch (const std::system_error& error) {
+        EXPECT_TRUE(std::string_view{error.what()}.starts_with("try_lock_until ")) << error.what();
+    }
     EXPECT_TRUE(redis.calls().empty());
 }
 

@@ -74,7 +74,8 @@ public:
     template <class Source, class Duration>
     [[nodiscard]] bool try_lock_until(const std::chrono::time_point<Source, Duration>& deadline,
                                       const std::stop_token& stop = {}) {
-        return try_lock_for(time_left<Clock>(deadline), stop);
+        const auto wait = time_left<Clock>(deadline);
+        return acquire_or_throw("try_lock_until", wait_limit::after(Clock::now(), wait), stop);
     }
     template <class Source, class Duration>
     bool try_lock_until(const std::chrono::time_point<Source, Duration>& deadline, std::error_code& ec) {
