@@ -14,12 +14,14 @@
 
 #include <gtest/gtest.h>
 
+#include <array>
 #include <chrono>
 #include <cstdint>
 #include <functional>
 #include <memory>
 #include <new>
 #include <string>
+#include <string_view>
 #include <system_error>
 
 namespace distlock::test {
@@ -141,6 +143,28 @@ TEST_F(Allocation, OneThatFailsInAConstructorThrows) {
     EXPECT_GT(failures_survived<redis_lock>(cluster), 0U);
     quorum<hiredis_connection> masters{{server().url_unix()}};
     EXPECT_GT(failures_survived<redlock>(masters), 0U);
+}
+
+// A watchdog's thread drops its connection because memory has run out, and nothing there would catch a second failure.
+TEST_F(Allocation, OneThatFailsDoesNotKeepAConnectionFromBeingDropped) {
+    if (!test::allocations_are_ours) {
+        GTEST_SKIP() << "this sanitizer has its own operator new";
+    }
+    hiredis_connection redis{server().url_unix()};
+    const auto connection_id = [&] {
+        const std::array<std::string_view, 2> argv{"CLIENT", "ID"};
+        std::error_code ec;
+        const auto id = redis.execute(argv, lease_clock::now() + std::chrono::seconds{30}, ec);
+        EXPECT_FALSE(ec);
+        return id;
+    };
+    const auto before = connection_id();
+    {
+        const failing_allocation one{1};
+        redis.drop();
+        EXPECT_TRUE(one.has_failed());
+    }
+    EXPECT_NE(connection_id(), before);
 }
 
 TEST_F(Allocation, OneThatFailsInAForkedChildDoesNotReleaseTheParentsLock) {
