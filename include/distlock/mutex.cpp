@@ -234,8 +234,8 @@ std::shared_ptr<shared_server> over(std::shared_ptr<Conn> conn) {
     return std::make_shared<server_over<Conn>>(std::move(conn));
 }
 
-/// Removes a parameter from a URL and returns its value, or an empty string if the URL does not have it.
-std::string take_parameter(std::string& url, std::string_view name) {
+/// Removes a parameter from a URL and returns its value, or nullopt if the URL does not have it.
+std::optional<std::string> take_parameter(std::string& url, std::string_view name) {
     const auto mark = std::min(url.find('?'), url.size());
     for (auto begin = mark; begin < url.size();) {
         const auto end = std::min(url.find('&', begin + 1), url.size());
@@ -250,25 +250,24 @@ std::string take_parameter(std::string& url, std::string_view name) {
         }
         begin = end;
     }
-    return {};
+    return std::nullopt;
 }
 
 hiredis_options options_in(std::string& url) {
     hiredis_options options;
-    const auto length = url.size();
-    if (const auto most = take_parameter(url, "connections"); url.size() < length) {
-        options.connections = detail::number_in<std::size_t>(most).value_or(0);
+    if (const auto most = take_parameter(url, "connections")) {
+        options.connections = detail::number_in<std::size_t>(*most).value_or(0);
         if (options.connections == 0) {
             detail::refuse_url("connections has to be a number from 1 on");
         }
     }
     if (url.starts_with("rediss://") || url.starts_with("rediss+")) {
 #ifdef DISTLOCK_WITH_OPENSSL
-        options.tls = openssl{.ca_file = take_parameter(url, "ca_file"),
-                              .ca_directory = take_parameter(url, "ca_directory"),
-                              .certificate_file = take_parameter(url, "certificate_file"),
-                              .key_file = take_parameter(url, "key_file"),
-                              .server_name = take_parameter(url, "server_name")};
+        options.tls = openssl{.ca_file = take_parameter(url, "ca_file").value_or(""),
+                              .ca_directory = take_parameter(url, "ca_directory").value_or(""),
+                              .certificate_file = take_parameter(url, "certificate_file").value_or(""),
+                              .key_file = take_parameter(url, "key_file").value_or(""),
+                              .server_name = take_parameter(url, "server_name").value_or("")};
 #else
         detail::refuse_url("distlock::mutex was built without OpenSSL, which rediss:// needs");
 #endif
@@ -303,8 +302,8 @@ std::shared_ptr<shared_server> open_cluster(const several_hosts& nodes, const hi
 
 std::shared_ptr<shared_server> open_sentinels(std::string url, const hiredis_options& options) {
     sentinel_options how{.master = options};
-    how.sentinels.user = take_parameter(url, "sentinel_user");
-    how.sentinels.password = take_parameter(url, "sentinel_password");
+    how.sentinels.user = take_parameter(url, "sentinel_user").value_or("");
+    how.sentinels.password = take_parameter(url, "sentinel_password").value_or("");
     const several_hosts sentinels{url};
     const auto name = sentinels.path.substr(0, std::min(sentinels.path.find('/', 1), sentinels.path.find('?')));
     const auto master = parse_url(sentinels.scheme + sentinels.login + "master" + sentinels.path.substr(name.size()));

@@ -65,8 +65,6 @@ struct pass_options {
 /// All threads may use it at the same time. The thread that locked the lock owns it: only that thread can unlock it, and it must do so before it
 /// ends, as with a std::mutex. Use the wrapped lock only through this object; the same goes for its connection, unless all threads can
 /// share that, as they can share a pool. A forked child must make a new process_lock. Do not wrap one process_lock in another.
-///
-/// (This is one long class because each member of a lock has to check which thread owns it.)
 template <class Lock, threading_clock Clock = lease_clock>
 class process_lock : detail::lockable<process_lock<Lock, Clock>, Clock> {
     using base = detail::lockable<process_lock, Clock>;
@@ -146,7 +144,7 @@ public:
         if (!may_let_go()) {
             throw std::system_error{not_ours(), "release " + detail::in_quotes(key())};
         }
-        const end_of_turn after{*this};
+        const detail::scope_exit after{[this] { turn_.end(); }};
         left_at_ = Clock::now();
         return undisturbed([this] { return outcome_of(lock_.release()); });
     }
@@ -156,7 +154,7 @@ public:
             ec = not_ours();
             return release_outcome::unknown;
         }
-        const end_of_turn after{*this};
+        const detail::scope_exit after{[this] { turn_.end(); }};
         left_at_ = Clock::now();
         return undisturbed([&] { return outcome_of(lock_.release(ec)); });
     }
@@ -197,21 +195,6 @@ public:
     std::string_view key() const noexcept { return lock_.key(); }
 
 private:
-    struct end_of_turn {
-        process_lock& of;
-        bool is_due = true;
-
-        explicit end_of_turn(process_lock& its) noexcept
-            : of{its} {}
-        end_of_turn(const end_of_turn&) = delete;
-        end_of_turn& operator=(const end_of_turn&) = delete;
-        ~end_of_turn() {
-            if (is_due) {
-                of.turn_.end();
-            }
-        }
-    };
-
     /// Runs a step of taking or leaving the lock. It may notice a loss and run a callback that unlocks too. That must not end the turn meanwhile.
     template <class Step>
     auto undisturbed(Step step) {
@@ -239,9 +222,14 @@ private:
             ec = std::make_error_code(std::errc::resource_deadlock_would_occur);
             complaint = "this thread already owns the lock";
         } else if (!stop.stop_requested() && (turn_.is_mine() || turn_.take(limit, stop))) {
-            end_of_turn unless_acquired{*this};
-            unless_acquired.is_due = !undisturbed([&] { return enter(limit, stop, begun, outages, ec, why); });
-            return !unless_acquired.is_due;
+            bool acquired = false;
+            const detail::scope_exit unless_acquired{[&] {
+                if (!acquired) {
+                    turn_.end();
+                }
+            }};
+            acquired = undisturbed([&] { return enter(limit, stop, begun, outages, ec, why); });
+            return acquired;
         } else if (const bool is_outage = outages_.covers_wait(lock_, begun, limit.waits, stop);
                    stop.stop_requested()) {
             ec = errc::cancelled;

@@ -248,13 +248,15 @@ TEST_F(BasicLock, locking_is_not_refused_because_of_a_callback_that_has_just_end
     EXPECT_FALSE(ec);
 }
 
+struct on_first_release : observer {
+    void released(std::string_view, release_outcome, duration) override {
+        std::exchange(once, [] {})();
+    }
+    std::function<void()> once;
+};
+
 TEST_F(BasicLock, locking_fails_if_the_notice_of_the_last_release_ends_the_new_lease) {
-    struct on_release : observer {
-        void released(std::string_view, release_outcome, duration) override {
-            std::exchange(once, [] {})();
-        }
-        std::function<void()> once;
-    } callback;
+    on_first_release callback;
     scripted_pipeline piped;
     pipelined_lock observed{piped, "k", {.ttl = 10s, .observe = &callback}};
     callback.once = [&] { observed.release(); };
@@ -270,12 +272,7 @@ TEST_F(BasicLock, locking_fails_if_the_notice_of_the_last_release_ends_the_new_l
 }
 
 TEST_F(BasicLock, locking_waits_for_another_threads_callback) {
-    struct on_release : observer {
-        void released(std::string_view, release_outcome, duration) override {
-            std::exchange(once, [] {})();
-        }
-        std::function<void()> once;
-    } callback;
+    on_first_release callback;
     blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
     callback.once = [&] { second.start([&] { observed.lock(ec); }); };
     for (int i = 0; i < 2; ++i) {

@@ -95,7 +95,7 @@ public:
         } catch (const std::exception&) { // out of memory: renewals that were sent may have been applied
             try {
                 server_.drop();
-            } catch (const std::exception&) { // a transport that has not been used yet allocates here too
+            } catch (const std::exception&) { // a transport may allocate here too
             }
             for (auto& each : all) {
                 if (each.is_asked) {

@@ -310,8 +310,9 @@ private:
         if (!answer.is_error()) {
             return std::nullopt;
         }
-        // A master that is cut off misses its replicas long before it says CLUSTERDOWN. One that is stuck in a script may have been replaced too, but
-        // usually has not. So BUSY only starts a search that can tell an old map, which could lead away from the right master.
+        // NOREPLICAS: a master that is cut off misses its replicas long before it says CLUSTERDOWN.
+        // BUSY: a master that is stuck in a script is usually still the right one, and an old map could lead us away from it. So we only search
+        // if we can recognise an old map.
         if (may_be_replaced(answer, by) || protocol::has_code(answer.text(), "NOREPLICAS") ||
             (protocol::has_code(answer.text(), "BUSY") && here().has_dated_map())) {
             here().suspect(by);

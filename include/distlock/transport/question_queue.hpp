@@ -32,6 +32,8 @@ namespace distlock::detail {
 /// | not sent           | is sent over the next connection   | errc::unreachable      | -                            |
 /// | sent               | errc::unknown_outcome              | -                      | the refusal is its reply     |
 /// | a release          | the same, and is sent again        | waits                  | the same, and is sent again  |
+///
+/// (This is one long class because each event moves commands between the same lists, and their order has to survive that.)
 template <threading_clock Clock>
 class question_queue {
 public:
