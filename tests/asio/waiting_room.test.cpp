@@ -108,6 +108,30 @@ TEST_F(WaitingRoom, waiters_that_are_cancelled_together_leave_in_order) {
     EXPECT_EQ(asked, "abc");
 }
 
+// In a backlog of waits that are cancelled after some time, the oldest is always cancelled before its answer arrives.
+TEST_F(WaitingRoom, after_two_in_a_row_that_were_cancelled_the_newest_is_next_and_then_the_oldest) {
+    const auto order_if_cancelled = [&](std::string_view which) {
+        const auto arrive = [&](char name, const std::function<void()>& meanwhile) {
+            std::stop_source cancel;
+            stop = which.find(name) != which.npos ? cancel.get_token() : std::stop_token{};
+            enter({name}, std::nullopt, [cancel, meanwhile]() mutable {
+                meanwhile();
+                cancel.request_stop();
+            });
+        };
+        arrive('a', [&] {
+            for (const char name : {'b', 'c', 'd', 'e', 'f'}) {
+                arrive(name, [] {});
+            }
+        });
+        loop.run();
+        return std::exchange(asked, {});
+    };
+    EXPECT_EQ(order_if_cancelled("ab"), "abfcde");
+    EXPECT_EQ(order_if_cancelled("abf"), "abfcde") << "although the newest was cancelled too";
+    EXPECT_EQ(order_if_cancelled("ac"), "abcdef");
+}
+
 TEST_F(WaitingRoom, waiters_whose_times_are_all_over_leave_in_order_after_one_search) {
     enter("a", 100ms, [&] {
         enter("b", 110ms);

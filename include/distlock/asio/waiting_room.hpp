@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <chrono>
 #include <functional>
+#include <iterator>
 #include <list>
 #include <map>
 #include <memory>
@@ -52,6 +53,7 @@ public:
         std::optional<time_point> since{};              ///< when it began to wait here
         /// The one before it has given up, so the time since then counts as time without an answer.
         bool is_outage = false;
+        bool follows_a_stop = false; ///< it has got its turn, as the oldest, from one that was cancelled
         std::stop_token stop{};
         std::optional<std::stop_callback<std::function<void()>>> on_stop{};
         typename Loop::alarm alarm{};
@@ -109,9 +111,16 @@ private:
             return;
         }
         // Thousands may be cancelled or run out of time together. A search after each of them would take quadratic time.
-        const bool was_late =
-            had_time && !who.stop.stop_requested() && (met.ec || (who.deadline && on_.now() >= *who.deadline));
-        const auto next = take(others, was_late ? first_with_time(others, on_.now()) : others.begin());
+        const bool was_stopped = who.stop.stop_requested();
+        auto chosen = others.begin();
+        if (had_time && !was_stopped && (met.ec || (who.deadline && on_.now() >= *who.deadline))) {
+            chosen = first_with_time(others, on_.now());
+        } else if (was_stopped && who.follows_a_stop) { // the oldest is probably about to be cancelled too; see crowds
+            chosen = std::prev(others.end());
+        } else {
+            others.front()->follows_a_stop = was_stopped;
+        }
+        const auto next = take(others, chosen);
         next->is_outage = is_affected(next);
         on_.start([this, next] { ask(*next); }, true);
     }
