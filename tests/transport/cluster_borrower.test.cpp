@@ -798,6 +798,19 @@ TEST_F(ClusterBorrower, closes_its_connections_to_a_node_that_has_left) {
     EXPECT_EQ(servers[1].closes, 0);
 }
 
+TEST_F(ClusterBorrower, closes_a_connection_that_a_node_which_has_left_has_never_answered) {
+    hang(1);
+    lock.entrust(del, test::waiting_clock::time + 10ms, ec);
+    ASSERT_EQ(servers[0].streams - servers[0].closes, 1) << "the release waits behind a login";
+    master = 1;
+    for (int i = 0; i < 2; ++i) {
+        lock.doubt_master();
+        ASSERT_TRUE(is_served());
+        test::waiting_clock::time += 1min;
+    }
+    EXPECT_EQ(servers[0].streams, servers[0].closes);
+}
+
 TEST_F(ClusterBorrower, a_release_reaches_a_slot_that_was_missing_from_the_map) {
     const auto as_usual = servers[0].answer;
     bool is_missing = true;
