@@ -85,8 +85,15 @@ TEST(SlotMap, master_without_a_name_is_at_the_address_that_stands_behind) {
     EXPECT_EQ(shown(reply::array({range(1, 2, unnamed)}), "asked"), "1-2@10.0.0.7:7 ");
 }
 
+// With cluster-preferred-endpoint-type unknown-endpoint, for nodes that clients can only reach through a load balancer.
+TEST(SlotMap, master_with_an_unknown_endpoint_is_at_the_host_that_was_asked_whatever_stands_behind) {
+    const auto unknown = reply::array({reply::nil(), reply::integer(7), reply::string("its id"),
+                                       reply::array({reply::string("ip"), reply::string("10.0.0.7")})});
+    EXPECT_EQ(shown(reply::array({range(1, 2, unknown)})), "1-2@asked:7 ");
+}
+
 TEST(SlotMap, an_empty_address_behind_a_master_does_not_count) {
-    const auto unnamed = reply::array({reply::nil(), reply::integer(7), reply::string("its id"),
+    const auto unnamed = reply::array({reply::string("?"), reply::integer(7), reply::string("its id"),
                                        reply::array({reply::string("ip"), reply::string("")})});
     EXPECT_EQ(shown(reply::array({range(1, 2, unnamed)})), "1-2@asked:7 ");
 }

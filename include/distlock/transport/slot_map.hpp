@@ -71,11 +71,11 @@ struct slot_range {
     std::vector<node_address> replicas{};
 };
 
-/// Returns the host of a node that does not say it in its first field. It may be in the node's metadata, as "ip" and a value. Otherwise it is
-/// `asked`, the host that we have asked.
+/// Returns the host of a node that does not say it in its first field. Nil there means `asked`, the host that we have asked: the nodes are behind a
+/// load balancer. A node that only lacks a name has its address in the metadata, as "ip" and a value.
 inline std::string unnamed_host_in(const reply& node, std::string_view asked) {
     constexpr std::size_t metadata = 3;
-    if (node.elements().size() > metadata) {
+    if (node.elements().size() > metadata && !node.elements()[0].is_nil()) {
         const auto& pairs = node.elements()[metadata].elements();
         for (std::size_t i = 0; i + 1 < pairs.size(); i += 2) {
             if (pairs[i] == reply::string("ip") && pairs[i + 1].is_string() && !pairs[i + 1].text().empty()) {
