@@ -476,6 +476,34 @@ TEST_F(QuestionQueue, a_release_without_the_right_to_run_scripts_is_given_up_aft
     EXPECT_TRUE(given_back->is_free());
 }
 
+// They take turns, so a busy program could add them faster than they are repeated.
+TEST_F(QuestionQueue, releases_without_a_right_do_not_wait_for_their_turn_to_be_given_up) {
+    const auto no_right = reply::error("NOPERM this user has no permissions to run the 'eval' command");
+    const auto refused_with = [this](const reply& refusal, int count) {
+        auto last = release();
+        for (int i = 1; i < count; ++i) {
+            last = release();
+        }
+        answer_all(refusal);
+        return last;
+    };
+    const auto old = refused_with(no_right, 3000);
+    const auto for_another_reason = refused_with(reply::error("NOREPLICAS Not enough good replicas to write."), 1);
+    const auto refuse_one_after = [&](lease_clock::duration time, const reply& refusal) {
+        set_clock::time += time;
+        ask({"PING"}); // a thousand take their turn
+        send();
+        hear(refusal, false);
+    };
+    refuse_one_after(59s, no_right);
+    EXPECT_FALSE(old->is_free());
+    refuse_one_after(1s, reply::error("WRONGTYPE Operation against a key holding the wrong kind of value"));
+    EXPECT_FALSE(old->is_free()) << "the right may be back";
+    refuse_one_after(0s, no_right);
+    EXPECT_TRUE(old->is_free());
+    EXPECT_FALSE(for_another_reason->is_free());
+}
+
 TEST_F(QuestionQueue, what_a_login_was_refused_with_is_the_answer_to_what_waits) {
     const auto asked = ask({"GET", "a"});
     all.refuse_unsent(reply::error("WRONGPASS"), {}, nullptr, set_clock::now());

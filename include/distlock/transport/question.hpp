@@ -141,6 +141,7 @@ struct question {
     bool is_wanted = true;       ///< false if its caller has given up or undone it, and it is no release
     bool takes_a_lock = false;   ///< not sent if we have no right to release it
     bool was_refused = false;    ///< connecting has failed since it was queued
+    bool lacks_a_right = false;  ///< a release that the server has last refused for that reason
     bool was_sent_early = false; ///< before the login was complete
     bool was_repeated = false;   ///< for that reason
     bool was_kept = false;       ///< a release that a master has answered; any further one only gets it as a precaution

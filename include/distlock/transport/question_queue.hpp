@@ -161,6 +161,10 @@ public:
             if (protocol::is_from_a_proxy(whose->coming) && refused_.size() + asked_.size() + unsent_.size() >= many) {
                 refusal_ = "with the error of a proxy";
             }
+            whose->lacks_a_right = whose->coming.is_error() && protocol::lacks_a_right(whose->coming.text());
+            if (whose->lacks_a_right) {
+                give_up_forbidden(whose->coming.text(), now);
+            }
         }
         if (whose->was_sent_early && !whose->coming.is_integer(1) && !std::exchange(whose->was_repeated, true)) {
             // This release may have overtaken an older command on the previous connection. That connection is closed by now, so release again.
@@ -316,6 +320,15 @@ private:
         repeated_until_ = std::max(repeated_until_, now - 1000 * each);
         for (; !refused_.empty() && repeated_until_ + each <= now; repeated_until_ += each) {
             repeat_one_refused();
+        }
+    }
+
+    /// Called when a right is still missing. Gives up releases that have waited long enough for one, without sending them again: a busy program adds
+    /// them faster than they take turns.
+    void give_up_forbidden(std::string_view refusal, time_point now) noexcept {
+        while (!refused_.empty() && refused_.first()->lacks_a_right &&
+               !protocol::may_release_later(refusal, now - refused_.first()->asked_at)) {
+            settle(refused_.take_first(), {}, nullptr);
         }
     }
 
