@@ -20,6 +20,7 @@ namespace distlock {
 /// - Send the words of `argv` with their lengths: keys and tokens may contain any octet.
 /// - Clear `ec` on success. If the exchange fails, set it to `errc::unreachable` when no byte of the command was written, so it was
 ///   NOT carried out, or to `errc::unknown_outcome` when it MAY have been. An error reply of the server is a reply, not an `ec`.
+///   Keep the replies' types: `+OK` is a reply::status, not a reply::string.
 /// - Return by `deadline`, whatever the server does. Also have a time-out of your own, of about a second: otherwise a connection that
 ///   has died silently holds up each call, even unlock(), for lock_options::give_up_after.
 /// - After setting `ec`, reconnect before the next command (with AUTH and SELECT), so that a late reply is never taken for its answer.

@@ -47,6 +47,7 @@ struct openssl {
     /// Its private key, not encrypted; empty: it is in certificate_file, which is then read twice.
     std::string key_file{};
     /// The name or address that the certificate must have; empty: the host that we connect to. It applies to every node of a cluster.
+    /// With a dot in front, any subdomain matches (X509_check_host(3)).
     std::string server_name{};
 
     /// Makes the value for the option `tls`. Throws errc::invalid_argument, with the reason, for a file that cannot be used.
