@@ -29,8 +29,10 @@ constexpr const char* description =
     R"(Runs a command on one machine at a time: flock(1) for machines that share a Redis server.
 The lock is renewed for as long as the command runs, and released at its end.)";
 
-constexpr const char* footer = R"(Durations have a unit: 500ms, 10s, 2min, 1h. Limit the wait with --wait, not with timeout(1): in a long
-line of waiters that are ended from outside, each may get its turn just too late.
+constexpr const char* footer = R"(Durations have a unit: 500ms, 10s, 2min, 1h.
+
+Limit the wait with --wait, not with timeout(1): in a long line of waiters that are ended from outside,
+each may get its turn just too late.
 
 The command finds the lock's key in DISTLOCK_KEY, and in DISTLOCK_FENCE a number that is greater than
 that of every earlier owner: storage that refuses smaller numbers is safe from late writes. (There is
