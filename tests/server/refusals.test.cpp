@@ -171,6 +171,57 @@ TEST_F(Refusals, AReplicaThatLacksTheKeyDoesNotConfirmARelease) {
     }
 }
 
+TEST_F(Refusals, AReplicaThatStillShowsEarlierReadersIsNotBelieved) {
+    const auto check = []<class Lock>(const char* key, std::chrono::seconds min_hold) {
+        redis_server demoted;
+        hiredis_connection conn{demoted.url_unix()};
+        Lock held{conn, key, {.ttl = 1min, .min_hold = min_hold}};
+        held.lock();
+        auto admin = demoted.connect_admin();
+        admin.command({"DEL", key});
+        read_write_lock earlier{conn, key, {.ttl = 1min}};
+        earlier.lock_shared();
+        const auto nobody = test::reserve_port();
+        admin.command({"REPLICAOF", "127.0.0.1", std::to_string(port_of(nobody))});
+        std::error_code ec;
+        EXPECT_FALSE(held.extend(ec));
+        EXPECT_EQ(ec, errc::refused);
+        EXPECT_TRUE(held.owns_lock());
+        EXPECT_EQ(held.release(ec), release_outcome::unknown);
+        EXPECT_EQ(ec, errc::refused);
+    };
+    for (const auto min_hold : {0s, 30s}) {
+        check.operator()<lock_type>("k", min_hold);
+        check.operator()<read_write_lock<hiredis_connection>>("k", min_hold);
+    }
+}
+
+TEST_F(Refusals, AReplicaThatLacksTheTokenDoesNotEndTheLeaseOfAScript) {
+    const std::vector<std::vector<std::string>> changes{
+        {"PING"}, {"SET", "k", "earlier"}, {"ZADD", "k", "1", "reader"}};
+    for (const auto& change : changes) {
+        redis_server demoted;
+        hiredis_connection conn{demoted.url_unix()};
+        lock_type held{conn, "k", {.ttl = 1min}};
+        held.lock();
+        auto admin = demoted.connect_admin();
+        const auto nobody = test::reserve_port();
+        admin.command({"DEL", "k"});
+        admin.command(change);
+        const auto before = admin.command({"DUMP", "k"});
+        admin.command({"REPLICAOF", "127.0.0.1", std::to_string(port_of(nobody))});
+        std::error_code ec;
+        const auto answer = held.eval_if_held("return 1", {}, {}, ec);
+        EXPECT_NE(answer.text().find("READONLY"), std::string::npos) << change[0] << ": " << ec.message();
+        EXPECT_TRUE(held.owns_lock()) << change[0];
+
+        admin.command({"REPLICAOF", "NO", "ONE"});
+        held.eval_if_held("return 1", {}, {}, ec);
+        EXPECT_EQ(ec, errc::not_held) << change[0];
+        EXPECT_EQ(admin.command({"DUMP", "k"}), before) << change[0];
+    }
+}
+
 TEST_F(Refusals, ReplicaWithoutItsMaster) {
     redis_server demoted{{.args = {"--replica-serve-stale-data", "no"}}};
     auto admin = demoted.connect_admin();

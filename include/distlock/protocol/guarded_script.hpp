@@ -2,9 +2,12 @@
 #pragma once
 
 #include "distlock/outcome.hpp"
+#include "distlock/protocol/lua.hpp"
+#include "distlock/protocol/not_ours.hpp"
 #include "distlock/reply.hpp"
 
 #include <algorithm>
+#include <iterator>
 #include <span>
 #include <string>
 #include <string_view>
@@ -21,7 +24,9 @@ public:
                    const std::vector<std::string_view>& keys, const std::vector<std::string_view>& args) {
         // A first line "#!lua flags=..." has to stay the first.
         const auto head = script.starts_with("#!") ? std::min(script.find('\n'), script.size() - 1) + 1 : 0;
-        text_.append(script.substr(0, head)).append(guard).append(script.substr(head));
+        text_ = script.substr(0, head);
+        std::ranges::replace_copy(guard.text(), std::back_inserter(text_), '\n', ' ');
+        text_ += script.substr(head);
         count_ = std::to_string(locks.size());
         all_keys_ = std::to_string(locks.size() + keys.size());
         argv_.reserve(locks.size() + keys.size() + args.size() + 5);
@@ -49,15 +54,28 @@ private:
     static constexpr std::string_view taken_answer = "DISTLOCKNOTHELD taken";
     // KEYS[1] and following: the locks, ARGV[1]: how many there are, ARGV[2]: their token. All of these are removed before the user's
     // script runs. (If several clients hold a lock together, it is a zset of their tokens, each with the time at which its lease ends.)
-    static constexpr std::string_view guard =
-        "do local locks, token = table.remove(ARGV, 1), table.remove(ARGV, 1) for _ = 1, tonumber(locks) do "
-        "local lock = table.remove(KEYS, 1) local held = redis.pcall('get', lock) "
-        "if type(held) == 'table' then if not held.err:find('WRONGTYPE') then return held end "
-        "local ends = redis.pcall('zscore', lock, token) if type(ends) ~= 'table' then local time = redis.call('time') "
-        "held = ends and ends - time[1] * 1000 >= math.floor(time[2] / 1000) and token "
-        "elseif not ends.err:find('WRONGTYPE') then return ends end end "
-        "if held ~= token then "
-        "return redis.error_reply(held and 'DISTLOCKNOTHELD taken' or 'DISTLOCKNOTHELD expired') end end end ";
+    static constexpr lua guard{"do local locks, token = table.remove(ARGV, 1), table.remove(ARGV, 1)\n",
+                               not_ours_source, R"(
+for _ = 1, tonumber(locks) do
+  local lock = table.remove(KEYS, 1)
+  local value = redis.pcall('get', lock)
+  local held = value
+  if type(held) == 'table' then
+    if not held.err:find('WRONGTYPE') then return held end
+    local ends = redis.pcall('zscore', lock, token)
+    if type(ends) ~= 'table' then
+      local time = redis.call('time')
+      held = ends and ends - time[1] * 1000 >= math.floor(time[2] / 1000) and token
+    elseif not ends.err:find('WRONGTYPE') then
+      return ends
+    end
+  end
+  if held ~= token then
+    not_ours(lock, value)
+    return redis.error_reply(held and 'DISTLOCKNOTHELD taken' or 'DISTLOCKNOTHELD expired')
+  end
+end end
+)"};
 
     std::string text_;
     std::string count_;    // the number of locks

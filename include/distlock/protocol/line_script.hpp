@@ -139,7 +139,8 @@ if op == 'release' then
       hold(single and 'released' or 'released.' .. token, single and 1 or 2, keep)
     end)
     if not ours then
-      not_ours(lock, held)
+      -- A replica has refused look_at() a zset already. On a master that may have emptied it, and then the SET in not_ours() would succeed.
+      if type(held) ~= 'table' then not_ours(lock, held) end
       answer = math.min(answer, single and -1 or 0)
     elseif not single then
       call('zrem', lock, token)
@@ -311,6 +312,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "104d2059142a7015bba78e7d07f9361d01cf6814"};
+inline constexpr script line_script{line_text.text(), "3e66cea50bc6ce961fbdfd36aaa25c956367159e"};
 
 } // namespace distlock::protocol

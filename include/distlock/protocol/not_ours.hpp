@@ -11,12 +11,13 @@ namespace distlock::protocol {
 // writes (NOREPLICAS, MISCONF, OOM) is still believed.
 inline constexpr char not_ours_source[] = R"(
 local function not_ours(key, held)
-  if type(held) == 'table' then return held end
+  local failure = type(held) == 'table' and held
+  if failure and not failure.err:find('WRONGTYPE') then return failure end
   local never = {'set', key, '', held and 'NX' or 'XX', 'PX', 1}
   local refusal = redis.pcall(unpack(never))
   -- Let the server raise the error itself: Redis 6.2 garbles one that a script passes on.
   if refusal and (refusal.err or ''):find('READONLY You') then redis.call(unpack(never)) end
-  return held and -1 or 0
+  return failure or held and -1 or 0
 end
 )";
 
