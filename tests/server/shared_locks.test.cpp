@@ -232,14 +232,27 @@ TEST_F(ReadWriteLock, a_waiter_that_is_not_given_the_lock_is_not_told_to_ask_at_
               "1");
 }
 
-// To search such a member for a token would keep the server busy for longer than the command's time-out.
+// To search such a member for a token would keep the server busy for seconds. Its processor time shows that, however busy the machine is.
 TEST_F(ReadWriteLock, is_refused_on_another_programs_sorted_set_however_large_its_members_are) {
     ask({"EVAL", "return redis.call('zadd', 'k', 1, ('a'):rep(8000000))", "0"});
-    read_write_lock reader{redis, "k", ten_seconds};
+    const auto cost_of = [this](auto step) {
+        const auto used = [this] {
+            constexpr std::string_view field = "used_cpu_user:";
+            const auto info = ask({"INFO", "cpu"}).text();
+            return std::stod(info.substr(info.find(field) + field.size()));
+        };
+        const auto before = used();
+        step();
+        return used() - before;
+    };
+    constexpr auto* part = "return ('a'):rep(8000000 / 32):find(('%x'):rep(32) .. '|')";
+    const auto search = 32 * cost_of([&] { ask({"EVAL", part, "0"}); });
+    hiredis_connection patient{server().url_unix(), {.command_timeout = 1min}};
+    read_write_lock reader{patient, "k", {.ttl = 1h, .give_up_after = 1min}};
     std::error_code ec;
-    EXPECT_FALSE(reader.try_lock_shared(ec));
+    EXPECT_LT(cost_of([&] { EXPECT_FALSE(reader.try_lock_shared(ec)); }), search / 4);
     EXPECT_EQ(ec, errc::refused);
-    inspect(redis, "k", ec);
+    EXPECT_LT(cost_of([&] { inspect(patient, "k", ec); }), search / 4);
     EXPECT_EQ(ec, errc::refused);
 }
 
