@@ -123,13 +123,21 @@ TEST_F(Ballot, is_more_patient_for_a_while_after_most_masters_were_late) {
     manual_clock::advance(100ms);
     two_answer(ok);
     time_for(acquire);
-    const auto were_back = manual_clock::now();
+    EXPECT_EQ(shared->at(manual_clock::now() + 9999ms), 500ms);
+    EXPECT_EQ(shared->at(manual_clock::now() + 10s), patience);
 
-    two_answer(ok, 450ms);
-    EXPECT_EQ(time_for(acquire), 450ms);
-    EXPECT_EQ(answer, ok);
-    EXPECT_EQ(shared->at(were_back + 9999ms), 500ms);
-    EXPECT_EQ(shared->at(were_back + 10s), patience);
+    // Rounds that need the longer time keep it. Otherwise a busy watchdog would lose leases whenever it ran out.
+    for (int i = 0; i < 3; ++i) {
+        manual_clock::advance(9s);
+        two_answer(ok, 450ms);
+        EXPECT_EQ(time_for(acquire), 450ms);
+        EXPECT_EQ(answer, ok);
+    }
+    const auto last_needed = manual_clock::now();
+    two_answer(ok, patience);
+    time_for(acquire);
+    EXPECT_EQ(shared->at(last_needed + 9999ms), 500ms);
+    EXPECT_EQ(shared->at(last_needed + 10s), patience);
 }
 
 TEST_F(Ballot, does_not_take_a_short_deadline_or_a_slow_connection_for_late_answers) {

@@ -108,6 +108,7 @@ public:
         if (stage_ == stage::voting && (is_decided(open(now)) || now >= deadline_ || now >= stops_at())) {
             stage_ = stage::last_moment;
             if (votes_.count(vote::state::yes) >= votes_.needed()) {
+                of_quorum_->agreed(begun_, now);
                 // The deadline may be the end of the lease, and then the result would come too late.
                 deadline_ = now + (std::max(deadline_, now) - now) / 2;
                 for (auto& each : masters_) {

@@ -45,6 +45,13 @@ public:
         }
     }
 
+    /// Called when a quorum has agreed to a command that was sent at `begun`. The longer time stays for as long as it is needed.
+    void agreed(time_point begun, time_point now) noexcept {
+        if (now - begun > usual_ && begun < is_longer_until_.load()) {
+            is_longer_until_ = now + memory;
+        }
+    }
+
     /// The waits for a master that is connecting. Extensions give it less time than split votes do, so each kind decides for itself.
     optional_wait for_extensions, for_split_votes;
 
