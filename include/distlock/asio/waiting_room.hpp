@@ -2,14 +2,13 @@
 #pragma once
 
 #include "distlock/clock.hpp"
-#include "distlock/detail/first_with_time.hpp"
+#include "distlock/detail/next_waiter.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
 
 #include <algorithm>
 #include <chrono>
 #include <functional>
-#include <iterator>
 #include <list>
 #include <map>
 #include <memory>
@@ -53,7 +52,7 @@ public:
         std::optional<time_point> since{};              ///< when it began to wait here
         /// The one before it has given up, so the time since then counts as time without an answer.
         bool is_outage = false;
-        bool follows_a_stop = false; ///< it has got its turn, as the oldest, from one that was cancelled
+        bool follows_a_stop = false; ///< see departure
         std::stop_token stop{};
         std::optional<std::stop_callback<std::function<void()>>> on_stop{};
         typename Loop::alarm alarm{};
@@ -112,15 +111,9 @@ private:
         }
         // Thousands may be cancelled or run out of time together. A search after each of them would take quadratic time.
         const bool was_stopped = who.stop.stop_requested();
-        auto chosen = others.begin();
-        if (had_time && !was_stopped && (met.ec || (who.deadline && on_.now() >= *who.deadline))) {
-            chosen = first_with_time(others, on_.now());
-        } else if (was_stopped && who.follows_a_stop) { // the oldest is probably about to be cancelled too; see crowds
-            chosen = std::prev(others.end());
-        } else {
-            others.front()->follows_a_stop = was_stopped;
-        }
-        const auto next = take(others, chosen);
+        const bool is_late = had_time && !was_stopped && (met.ec || (who.deadline && on_.now() >= *who.deadline));
+        const departure last{is_late, was_stopped, who.follows_a_stop};
+        const auto next = take(others, next_waiter(others, last, on_.now(), [](const auto&) { return true; }));
         next->is_outage = is_affected(next);
         on_.start([this, next] { ask(*next); }, true);
     }

@@ -2,14 +2,13 @@
 #pragma once
 
 #include "distlock/clock.hpp"
-#include "distlock/detail/first_with_time.hpp"
+#include "distlock/detail/next_waiter.hpp"
 #include "distlock/detail/sleeper.hpp"
 
 #include <algorithm>
 #include <array>
 #include <atomic>
 #include <cstddef>
-#include <iterator>
 #include <mutex>
 #include <stop_token>
 #include <string_view>
@@ -18,9 +17,7 @@
 namespace distlock::detail {
 
 /// The threads of one process that wait for locks at a server. Of those that wait for the same key, only one asks the server. When it
-/// leaves, the thread that has waited longest takes over; or, if it has run out of time, one that has not. If two in a row were stopped,
-/// the newest takes over: in a backlog of waits that are stopped after some time, the oldest is always about to be stopped too.
-/// Then it is the oldest's turn again, because that one may never be stopped.
+/// leaves, next_waiter() chooses who takes over.
 template <threading_clock Clock>
 class crowds {
 public:
@@ -74,6 +71,7 @@ public:
         }
 
         const time_point deadline;
+        bool follows_a_stop = false; ///< see departure
 
     private:
         friend crowds;
@@ -88,26 +86,20 @@ public:
         time_point since_;
         std::stop_token stop_;
         bool has_turn_ = false;
-        bool follows_a_stop_ = false; // it has got the turn, as the oldest, from a thread that was stopped
         sleeper<Clock> bell_{};
     };
 
 private:
     void give_turn(const place& leaving) noexcept {
         const auto is_for_key = [&](const place* each) { return each->key_ == leaving.key_; };
-        auto next = std::ranges::find_if(places_, is_for_key);
-        if (next == places_.end()) {
+        if (std::ranges::none_of(places_, is_for_key)) {
             return;
         }
-        if (const auto now = Clock::now(); now >= leaving.deadline) {
-            next = first_with_time(places_, now, is_for_key);
-        } else if (leaving.follows_a_stop_ && leaving.stop_.stop_requested()) {
-            next = std::prev(std::find_if(places_.rbegin(), places_.rend(), is_for_key).base());
-        } else {
-            (*next)->follows_a_stop_ = leaving.stop_.stop_requested();
-        }
-        (*next)->has_turn_ = true;
-        (*next)->bell_.call();
+        const auto now = Clock::now();
+        const departure last{now >= leaving.deadline, leaving.stop_.stop_requested(), leaving.follows_a_stop};
+        place& next = **next_waiter(places_, last, now, is_for_key);
+        next.has_turn_ = true;
+        next.bell_.call();
     }
 
     typename Clock::monitor monitor_;

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
-#include "distlock/detail/first_with_time.hpp"
+#include "distlock/detail/next_waiter.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/engine/wait_limit.hpp"
 
