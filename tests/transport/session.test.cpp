@@ -125,6 +125,14 @@ TEST_F(Session, is_refused_if_the_database_cannot_be_selected) {
     EXPECT_EQ(hear(to, reply::error("ERR DB index is out of range")), reply::error("ERR DB index is out of range"));
 }
 
+TEST_F(Session, a_password_is_not_hidden_in_the_reply_to_select) {
+    session to{{.password = "S", .database = 1}, {}, nullptr};
+    login(to);
+    hear(to, okay);
+    const auto busy = reply::error("BUSY Redis is busy running a script.");
+    EXPECT_EQ(hear(to, busy), busy) << "without its code, the error would count as permanent";
+}
+
 TEST_F(Session, ends_its_last_connection_if_that_was_left_behind) {
     session to{{}, {}, nullptr};
     login(to);
