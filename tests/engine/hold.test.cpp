@@ -165,6 +165,9 @@ TEST(Hold, the_longest_ttl_begins_anew_with_each_hold) {
     it.adopt(first_sent, first_sent, 10s, 1min);
     EXPECT_EQ(it.longest_ttl(), 1min) << "what the giver has left on the server";
     it.end();
+    it.adopt(first_sent, first_sent, 10s, std::chrono::milliseconds::max());
+    EXPECT_EQ(it.longest_ttl(), longest_ttl) << "anybody may have set the key's ttl";
+    it.end();
     it.grant(first_sent, first_sent, 10s);
     EXPECT_EQ(it.longest_ttl(), 10s);
 }

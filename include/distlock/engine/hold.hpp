@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/limits.hpp"
 #include "distlock/outcome.hpp"
 
 #include <algorithm>
@@ -60,7 +61,7 @@ public:
     /// The same for an adopted lease, which lasts for `remaining` on the server.
     void adopt(time_point sent, time_point now, milliseconds ttl, milliseconds remaining) noexcept {
         grant(sent, now, ttl);
-        longest_ttl_ = std::max(ttl, remaining);
+        longest_ttl_ = std::max(ttl, std::min(remaining, detail::longest_ttl)); // so that no time point overflows
     }
 
     /// Called before an extension to `ttl` is sent at `sent`. Until its result is known, the lease counts as valid only for as long as
