@@ -41,6 +41,10 @@ int run(int argc, char** argv) {
 
 int main(int argc, char** argv) {
     const int code = run(argc, argv);
+    if (!std::cout.flush()) { // only --inspect and --help write there
+        std::cerr << "with_lock: cannot write to the standard output\n";
+        return with_lock::exit_code::trouble;
+    }
     if (code == with_lock::exit_code::signalled + SIGINT) {
         // A bash script stops at Ctrl-C only if its command has died of it. The exit code is the same.
         sigset_t interrupt{};

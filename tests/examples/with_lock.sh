@@ -225,6 +225,8 @@ inspect)
     start_server
     run "$with_lock" --inspect job
     expect 'free' "$code $out" '1 free'
+    run bash -c '"$0" --inspect job >/dev/full' "$with_lock"
+    expect 'a full disk' "$code $err" '125 with_lock: cannot write to the standard output'
     run "$with_lock" job -- "$with_lock" --inspect job
     expect 'exit code' "$code" 0
     [[ $out =~ ^held\ by\ $HOSTNAME:[0-9]+,\ for\ [23][0-9]\ s\ more\ unless\ renewed$ ]] || fail "inspect: $out"
