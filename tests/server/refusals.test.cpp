@@ -43,6 +43,12 @@ class Refusals : public test::server_test {
 protected:
     using lock_type = redis_lock<hiredis_connection>;
 
+    /// Makes the server the replica of a master that is down, so it keeps the keys that it has.
+    void demote(test::admin& admin) const {
+        admin.command({"REPLICAOF", "127.0.0.1", std::to_string(port_of(nobody))});
+    }
+    const test::unique_fd nobody = test::reserve_port();
+
     /// Returns the error of `wait`. Repeats the wait if the very last attempt or its login got no reply: on a busy
     /// machine that says nothing about the attempts before it.
     template <class Wait>
@@ -138,8 +144,7 @@ TEST_F(Refusals, ReadOnlyReplica) {
     lock_type held{conn, "held", {.ttl = 1min}};
     held.lock();
     auto admin = demoted.connect_admin();
-    const auto nobody = test::reserve_port();
-    admin.command({"REPLICAOF", "127.0.0.1", std::to_string(port_of(nobody))});
+    demote(admin);
     lock_type lock{conn, "k", {.give_up_after = soon}};
     expect_refused(lock, "READONLY");
     std::error_code ec;
@@ -161,9 +166,8 @@ TEST_F(Refusals, AReplicaThatLacksTheKeyDoesNotConfirmARelease) {
             lock_type held{conn, key, {.ttl = 1min, .min_hold = min_hold}};
             held.lock();
             auto admin = demoted.connect_admin();
-            const auto nobody = test::reserve_port();
             admin.command({"DEL", key});
-            admin.command({"REPLICAOF", "127.0.0.1", std::to_string(port_of(nobody))});
+            demote(admin);
             std::error_code ec;
             EXPECT_EQ(held.release(ec), release_outcome::unknown) << key;
             EXPECT_EQ(ec, errc::refused) << key;
@@ -172,7 +176,7 @@ TEST_F(Refusals, AReplicaThatLacksTheKeyDoesNotConfirmARelease) {
 }
 
 TEST_F(Refusals, AReplicaThatStillShowsEarlierReadersIsNotBelieved) {
-    const auto check = []<class Lock>(const char* key, std::chrono::seconds min_hold) {
+    const auto check = [this]<class Lock>(const char* key, std::chrono::seconds min_hold) {
         redis_server demoted;
         hiredis_connection conn{demoted.url_unix()};
         Lock held{conn, key, {.ttl = 1min, .min_hold = min_hold}};
@@ -181,8 +185,7 @@ TEST_F(Refusals, AReplicaThatStillShowsEarlierReadersIsNotBelieved) {
         admin.command({"DEL", key});
         read_write_lock earlier{conn, key, {.ttl = 1min}};
         earlier.lock_shared();
-        const auto nobody = test::reserve_port();
-        admin.command({"REPLICAOF", "127.0.0.1", std::to_string(port_of(nobody))});
+        demote(admin);
         std::error_code ec;
         EXPECT_FALSE(held.extend(ec));
         EXPECT_EQ(ec, errc::refused);
@@ -205,11 +208,10 @@ TEST_F(Refusals, AReplicaThatLacksTheTokenDoesNotEndTheLeaseOfAScript) {
         lock_type held{conn, "k", {.ttl = 1min}};
         held.lock();
         auto admin = demoted.connect_admin();
-        const auto nobody = test::reserve_port();
         admin.command({"DEL", "k"});
         admin.command(change);
         const auto before = admin.command({"DUMP", "k"});
-        admin.command({"REPLICAOF", "127.0.0.1", std::to_string(port_of(nobody))});
+        demote(admin);
         std::error_code ec;
         const auto answer = held.eval_if_held("return 1", {}, {}, ec);
         EXPECT_NE(answer.text().find("READONLY"), std::string::npos) << change[0] << ": " << ec.message();
@@ -225,8 +227,7 @@ TEST_F(Refusals, AReplicaThatLacksTheTokenDoesNotEndTheLeaseOfAScript) {
 TEST_F(Refusals, ReplicaWithoutItsMaster) {
     redis_server demoted{{.args = {"--replica-serve-stale-data", "no"}}};
     auto admin = demoted.connect_admin();
-    const auto nobody = test::reserve_port();
-    admin.command({"REPLICAOF", "127.0.0.1", std::to_string(port_of(nobody))});
+    demote(admin);
     hiredis_connection conn{demoted.url_unix()};
     // The server refuses a write with READONLY first, so this has to be a read.
     std::error_code ec;
