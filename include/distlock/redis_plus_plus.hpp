@@ -40,6 +40,9 @@ namespace distlock {
 ///
 /// An attempt that has timed out, and that the network delivers later, still takes a free lock for its ttl. A hiredis_connection prevents that.
 ///
+/// It only notices that the server has closed an idle connection when it sends the next command. inspect() and eval_if_held() do not repeat
+/// theirs, so they fail once with errc::unknown_outcome.
+///
 /// Connects at the first command, and reconnects after a problem. redis-plus-plus does not suppress SIGPIPE, so the
 /// program has to ignore it. Use this object in one thread at a time; any number of them can share one Redis.
 class redis_plus_plus {
