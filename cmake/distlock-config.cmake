@@ -36,10 +36,11 @@ if(distlock_mutex_type STREQUAL SHARED_LIBRARY) # hiredis is linked into it alre
 endif()
 unset(distlock_mutex_type)
 
-foreach(component IN LISTS distlock_FIND_COMPONENTS)
-    if(distlock_FIND_REQUIRED_${component} AND NOT distlock_${component}_FOUND)
-        set(distlock_FOUND FALSE)
-        set(distlock_NOT_FOUND_MESSAGE "distlock has no component ${component} here. The components hiredis, compiled and mutex \
+# find_package(Distlock) finds this file too, and then its variables have that spelling.
+foreach(component IN LISTS ${CMAKE_FIND_PACKAGE_NAME}_FIND_COMPONENTS)
+    if(${CMAKE_FIND_PACKAGE_NAME}_FIND_REQUIRED_${component} AND NOT distlock_${component}_FOUND)
+        set(${CMAKE_FIND_PACKAGE_NAME}_FOUND FALSE)
+        set(${CMAKE_FIND_PACKAGE_NAME}_NOT_FOUND_MESSAGE "distlock has no component ${component} here. The components hiredis, compiled and mutex \
 need hiredis (on Debian, install libhiredis-dev), and openssl needs OpenSSL (libssl-dev).")
     endif()
 endforeach()

@@ -203,6 +203,16 @@ if(WAY STREQUAL "wrong_version")
     expect("found: 1, modules: ''" "${errors_OFF}")
     expect("libhiredis-dev.*found: 0, modules: ''" "${errors_ON}")
 
+    file(WRITE ${SCRATCH}/capital/CMakeLists.txt [[
+        cmake_minimum_required(VERSION 3.22)
+        project(capital CXX)
+        find_package(Distlock COMPONENTS hiredis)
+        message("found: ${Distlock_FOUND}")
+    ]])
+    execute_process(COMMAND ${cmake} -S ${SCRATCH}/capital -B ${SCRATCH}/capital/build ${installed} -D CMAKE_DISABLE_FIND_PACKAGE_hiredis=ON
+                    OUTPUT_QUIET ERROR_VARIABLE errors COMMAND_ERROR_IS_FATAL ANY)
+    expect("libhiredis-dev.*found: 0" "${errors}")
+
     # The compiled targets need a C++ compiler, even if nothing links them.
     file(WRITE ${SCRATCH}/in_c/CMakeLists.txt "cmake_minimum_required(VERSION 3.22)\nproject(in_c C)\nfind_package(distlock REQUIRED)\n")
     run(${cmake} -S ${SCRATCH}/in_c -B ${SCRATCH}/in_c/build ${installed})
