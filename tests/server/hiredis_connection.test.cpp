@@ -1075,24 +1075,32 @@ TEST_F(HiredisConnection, NothingIsPrinted) {
 
 // Client IDs start again after a restart, and over a Unix socket all clients have the same address.
 TEST_F(HiredisConnection, AStrangerWithOurOldNumberIsLeftAlone) {
-    test::redis_server restarted;
-    hiredis_connection conn{restarted.url_unix()};
-    const auto ours = run(conn, {"CLIENT", "ID"}).as_integer();
-    restarted.suspend();
-    std::error_code ec;
-    run(conn, {"SET", "k", "v"}, ec, 1ms);
-    EXPECT_EQ(ec, errc::unknown_outcome);
-    restarted.kill9();
-    restarted.start();
-    std::vector<std::unique_ptr<hiredis_connection>> strangers;
-    std::int64_t last = 0;
-    while (last < ours) {
-        strangers.push_back(std::make_unique<hiredis_connection>(restarted.url_unix()));
-        last = run(*strangers.back(), {"CLIENT", "ID"}).as_integer();
+    for (const bool gives_up_first : {false, true}) {
+        test::redis_server restarted;
+        hiredis_connection conn{restarted.url_unix()};
+        const auto ours = run(conn, {"CLIENT", "ID"}).as_integer();
+        restarted.suspend();
+        std::error_code ec;
+        run(conn, {"SET", "k", "v"}, ec, 1ms);
+        EXPECT_EQ(ec, errc::unknown_outcome);
+        if (gives_up_first) { // so it never sees the end of that stream
+            EXPECT_TRUE(test::eventually([&] {
+                run(conn, {"PING"}, ec, 50ms);
+                return ec == errc::unreachable;
+            }));
+        }
+        restarted.kill9();
+        restarted.start();
+        std::vector<std::unique_ptr<hiredis_connection>> strangers;
+        std::int64_t last = 0;
+        while (last < ours) {
+            strangers.push_back(std::make_unique<hiredis_connection>(restarted.url_unix()));
+            last = run(*strangers.back(), {"CLIENT", "ID"}).as_integer();
+        }
+        EXPECT_EQ(last, ours) << "somebody else has got that number";
+        EXPECT_TRUE(test::eventually([&] { return run(conn, {"PING"}, ec) == reply::status("PONG"); }));
+        EXPECT_EQ(run(*strangers.back(), {"CLIENT", "ID"}).as_integer(), ours) << "it had to connect again";
     }
-    EXPECT_EQ(last, ours) << "somebody else has got that number";
-    EXPECT_EQ(run(conn, {"PING"}), reply::status("PONG"));
-    EXPECT_EQ(run(*strangers.back(), {"CLIENT", "ID"}).as_integer(), ours) << "it had to connect again";
 }
 
 } // namespace

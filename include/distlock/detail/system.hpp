@@ -13,6 +13,7 @@
 #include <pthread.h>
 #include <sys/random.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 
 // Not <sys/ioctl.h>, whose macros CTRL, CMIN, CTIME and so on would clash with names in the user's program.
 #if defined(__linux__) && __has_include(<asm/ioctls.h>)
@@ -53,6 +54,18 @@ inline std::size_t unacknowledged([[maybe_unused]] int fd) noexcept {
     ::syscall(SYS_ioctl, fd, TIOCOUTQ, &count);
 #endif
     return static_cast<std::size_t>(count);
+}
+
+/// Returns when a file was last written, which for a Unix socket is when bind(2) has made it; zero if there is no such file.
+inline std::chrono::nanoseconds modified_at(const char* path) noexcept {
+    struct stat file {};
+    ::stat(path, &file);
+#ifdef __APPLE__
+    const auto time = file.st_mtimespec;
+#else
+    const auto time = file.st_mtim;
+#endif
+    return std::chrono::seconds{time.tv_sec} + std::chrono::nanoseconds{time.tv_nsec};
 }
 
 inline timespec in_timespec(std::chrono::nanoseconds time) noexcept {
