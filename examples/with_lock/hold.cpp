@@ -130,10 +130,10 @@ void report(distlock::release_outcome outcome, const Lock& lock, const options& 
     }
 }
 
-/// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives. One more
-/// signal ends the wait for that.
+/// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives. A signal
+/// ends the wait for that, but never the first one: a service that is stopped should not leave its lock taken.
 void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_relay& signals) {
-    const int before = signals.count();
+    const int ignored = std::max(signals.count(), 1);
     using clock = distlock::lease_clock;
     distlock::pool<>::borrower connection{redis};
     // A connection that was begun during an outage has to time out before the next one can bring the undo.
@@ -146,7 +146,7 @@ void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_
         if (connection.settle_releases(clock::now() + 100ms)) {
             return;
         }
-    } while (clock::now() < give_up_at && signals.count() == before);
+    } while (clock::now() < give_up_at && signals.count() <= ignored);
     complain(chosen, "an earlier attempt was not answered: the lock may stay taken until its ttl is over");
 }
 

@@ -639,6 +639,21 @@ blip)
     eventually gone "$pid"
     lock_is_free || fail 'the lock is still taken after a command that was not found'
     ;;
+undo)
+    # The attempt gets no answer, and the first signal comes only while it is being undone.
+    start_server
+    logins_over() { [[ $(cli info commandstats) =~ client\|info:calls=([0-9]+) ]] && ((BASH_REMATCH[1] > $1)); }
+    [[ $(cli info server) != *redis_version:6* ]] || exit 77 # a pause holds up its logins too
+    cli client pause 100000 write >"$folder/pause"
+    start -n job -- true
+    eventually logins_over 2
+    kill -TERM "$pid"
+    eventually logins_over 3
+    cli client unpause >"$folder/pause"
+    ends 'an undo that got TERM' 125
+    [[ $(<"$folder/err") != *'may stay taken'* ]] || fail 'the undo was given up'
+    lock_is_free || fail 'the lock is still taken'
+    ;;
 unnoticed)
     # The command has ended before anybody noticed.
     start_server
