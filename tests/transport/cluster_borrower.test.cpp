@@ -381,6 +381,21 @@ TEST_F(ClusterBorrower, after_a_stop_it_still_waits_for_a_far_node_to_answer_an_
     lock.obey(nullptr);
 }
 
+TEST_F(ClusterBorrower, gives_a_far_node_time_to_confirm_a_grant_although_other_nodes_answer_at_once) {
+    servers[0].delay = 420ms;
+    ASSERT_TRUE(is_served());
+    lock.waiting().latest_answer = 1ms;
+    lock.execute(std::array<std::string_view, 5>{"SET", "k", "token", "NX", "PX"}, no_deadline, ec);
+    ASSERT_FALSE(ec);
+    reply replicas;
+    for (int grant = 0; grant < 3; ++grant) { // the first ones open the extra connection
+        lock.execute_and_wait(del, std::array<std::string_view, 3>{"WAIT", "1", "100"}, 200ms, replicas, no_deadline,
+                              ec);
+        EXPECT_FALSE(ec) << lock.last_error();
+        EXPECT_EQ(replicas, reply::integer(1));
+    }
+}
+
 // Such a server never says MOVED.
 TEST_F(ClusterBorrower, leaves_a_former_master_that_refuses_the_login) {
     for (const auto* const refusal :

@@ -353,7 +353,7 @@ public:
 
     /// Sends ASKING in front of the next command, because the cluster is moving its slot to this server (ASK).
     void ask_before_next() noexcept { is_asking_ = true; }
-    /// Says how long an answer takes. In a cluster, locks note that for all nodes together.
+    /// Says how long an answer takes. In a cluster, the latest answer may have come from any node.
     void expect(lease_clock::duration answer) noexcept { expected_answer_ = answer; }
     /// See exchange.
     std::uint64_t next_stream() { return common().next_stream({}); }

@@ -368,10 +368,15 @@ private:
             const auto now = Clock::now();
             const bool is_short = i == 0 && deadline > now && at(*to).has_to_connect();
             // Only for attempts: otherwise one slow node would keep a watchdog from noticing stops at all others.
-            if (protocol::takes_a_lock(argv)) {
+            const bool is_attempt = protocol::takes_a_lock(argv);
+            if (is_attempt) {
                 at(*to).expect(here().waiting.latest_answer);
             }
             auto answer = operation(at(*to), is_short ? now + (deadline - now) / 2 : deadline);
+            if (is_attempt && !ec) { // WAIT may follow, and by then the latest answer may be that of a nearer node
+                constexpr lease_clock::duration farthest = std::chrono::milliseconds{300};
+                at(*to).expect(std::min(Clock::now() - now, farthest));
+            }
             note(to, ec);
             if (const auto said = ec ? std::nullopt : redirection(answer, *to)) {
                 to = &here().at(said->to);
