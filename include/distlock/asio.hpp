@@ -58,8 +58,8 @@ struct asio_token; // not defined: Asio does not know this compiler's coroutines
 /// Each operation takes a completion token as its last argument: a callback, asio::use_future, asio::deferred, ... Without a token you
 /// can `co_await` it. The first argument of its handler is an error_code, and last_error() returns the text for it. If an operation is
 /// cancelled, or the lock is destroyed, the operation ends at once with operation_aborted, and a lock that it has acquired is released.
-/// (An extension or a release may still be carried out.) If you call unlock() before the handler of a successful async_lock() has run, that
-/// handler gets operation_aborted too.
+/// (An extension or a release may still be carried out.) If you release the lock before the handler of a successful async_lock() or
+/// async_extend() has run, that handler gets operation_aborted too: it must not report a lease that is over.
 ///
 /// Use it from one strand at a time. Operations are carried out in the order in which they were started.
 template <class Lock>

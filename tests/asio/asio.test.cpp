@@ -576,6 +576,19 @@ TEST_F(asio_test, SaysNothingOfALockThatWasLetGoBeforeTheHandlerRan) {
     }
 }
 
+TEST_F(asio_test, ALockWhoseGrantsAllComeTooLateHoldsUpNoOther) {
+    test::fault_proxy far{server()};
+    far.on(test::at_command::every(), test::fault::delay_reply(30ms));
+    asio_pool over{io, far.url_unix()};
+    asio_lock brief{over, "k", {.ttl = 20ms, .give_up_after = 1h}};
+    asio_lock sound{over, "k", {.give_up_after = 1h}};
+    run([&]() -> task {
+        const auto first = co_await (brief.async_lock() || sound.async_lock() || pause(20s));
+        EXPECT_EQ(first.index(), 1U);
+        co_await sound.async_release();
+    });
+}
+
 TEST_F(asio_test, SaysNothingOfAnExtensionOfALockThatWasDestroyedMeanwhile) {
     std::optional<asio_lock> lock{std::in_place, redis, "k"};
     lock->async_lock(callback{[](std::error_code ec) { EXPECT_FALSE(ec); }});
@@ -1487,6 +1500,25 @@ TEST_F(asio_test, WorksWithSentinelsAndClusters) {
     run();
     EXPECT_EQ(turns, 10);
     EXPECT_EQ(cluster_turns, 10);
+}
+
+TEST_F(asio_test, AMultiLockWhoseSlotIsBeingMovedHoldsUpNoPlainLock) {
+    const test::cluster whole;
+    const auto slot =
+        static_cast<std::uint16_t>(whole.connect_admin(0).command({"CLUSTER", "KEYSLOT", "t"}).as_integer());
+    const auto from = whole.master_of(slot);
+    const auto to = (from + 1) % 3;
+    whole.connect_admin(to).command({"CLUSTER", "SETSLOT", std::to_string(slot), "IMPORTING", whole.id(from)});
+    whole.connect_admin(from).command({"CLUSTER", "SETSLOT", std::to_string(slot), "MIGRATING", whole.id(to)});
+    asio_cluster_pool cluster{io, whole.urls()};
+    basic_asio_lock<multi_lock<asio_cluster_pool::connection, asio_cluster_pool::clock>> both{
+        cluster, {"{t}a", "{t}b"}, {.give_up_after = 1h}};
+    asio_cluster_lock one{cluster, "{t}a", {.give_up_after = 1h}};
+    run([&]() -> task {
+        const auto first = co_await (both.async_lock() || one.async_lock() || pause(20s));
+        EXPECT_EQ(first.index(), 1U);
+        co_await one.async_release();
+    });
 }
 
 #ifdef DISTLOCK_TEST_TLS

@@ -3,9 +3,11 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <chrono>
 #include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <stop_token>
@@ -17,15 +19,33 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// Runs jobs one after the other, in virtual time without alarms.
+/// Runs jobs one after the other, in virtual time. Alarms only ring in pass().
 struct job_queue {
-    using alarm = std::optional<int>;
+    using alarm = std::shared_ptr<std::function<void()>>;
 
     lease_clock::time_point time{1h};
     std::deque<std::function<void()>> jobs{};
+    std::multimap<lease_clock::time_point, alarm::weak_type> alarms{};
 
     lease_clock::time_point now() const noexcept { return time; }
-    static alarm call_at(lease_clock::time_point /*when*/, const std::function<void()>& /*what*/) { return {}; }
+    alarm call_at(lease_clock::time_point when, std::function<void()> what) {
+        auto made = std::make_shared<std::function<void()>>(std::move(what));
+        alarms.emplace(when, made);
+        return made;
+    }
+    /// Lets time pass, as a job does that waits.
+    void pass(lease_clock::duration how_long) {
+        const auto until = time + how_long;
+        while (!alarms.empty() && alarms.begin()->first <= until) {
+            const auto next = alarms.extract(alarms.begin());
+            time = std::max(time, next.key());
+            if (const auto what = next.mapped().lock()) {
+                (*what)();
+            }
+            run();
+        }
+        time = std::max(time, until);
+    }
     void start(std::function<void()> job, bool before_others = false) {
         jobs.insert(before_others ? jobs.begin() : jobs.end(), std::move(job));
     }
@@ -42,28 +62,29 @@ class WaitingRoom : public testing::Test {
 protected:
     using room = waiting_room<job_queue>;
 
-    /// Lets somebody wait whose name is noted in `asked` when it asks the server, or behind a '!' when it fails with another, or a '?' when
-    /// it continues that one's outage. `meets`: what it does then.
+    /// Lets somebody wait whose name is noted in `asked` when it asks the server, or behind a '!' when it fails with another. `meets`: what it
+    /// does then.
     void enter(
         const std::string& name, std::optional<lease_clock::duration> patience, std::function<void()> meets = [] {}) {
-        const auto who = std::make_shared<room::waiter>();
-        who->question = "k";
-        who->keys = keys;
-        who->ask = [this, name, meets = std::move(meets)](const room::waiter& me, const failure* others) {
-            asked += others != nullptr ? '!' + name : me.is_outage ? '?' + name : name;
+        const auto ask = [this, name, meets = std::move(meets)](const room::waiter& me, const failure* others) {
+            asked += others != nullptr ? '!' + name : name;
+            limit = me.limit;
             meets();
             return std::exchange(result, {});
         };
-        if (patience) {
-            who->deadline = loop.now() + *patience;
-        }
-        who->gives_up_after = gives_up_after;
-        all.enter(who, std::exchange(stop, {}));
+        const auto wanted = patience ? wait_limit::after(loop.now(), *patience) : wait_limit{};
+        all.enter(std::shared_ptr<room::waiter>{new room::waiter{ask, "k", gives_up_after, wanted, keys}},
+                  std::exchange(stop, {}));
+    }
+    /// How much longer the one that has just begun to ask would try without an answer.
+    lease_clock::duration time_left() const {
+        return limit.in_vain_since.value_or(loop.now()) + gives_up_after - loop.now();
     }
 
     job_queue loop;
     room all{loop};
     std::string asked;
+    wait_limit limit; // of the last one that has asked
     const char* keys = "k";
     failure result;       // of the next one that asks
     std::stop_token stop; // of the next one that enters
@@ -179,7 +200,7 @@ TEST_F(WaitingRoom, only_untimed_waits_give_up_together_and_not_with_one_that_wa
 TEST_F(WaitingRoom, a_waiter_for_other_keys_keeps_its_turn_and_asks_for_itself) {
     enter("a", std::nullopt, [&] {
         keys = "k and z";
-        enter("b", std::nullopt);
+        enter("b", std::nullopt, [&] { EXPECT_EQ(time_left(), 0s) << "one more refusal is enough"; });
         loop.time += 10s;
         result.ec = errc::refused;
     });
@@ -190,13 +211,67 @@ TEST_F(WaitingRoom, a_waiter_for_other_keys_keeps_its_turn_and_asks_for_itself) 
 TEST_F(WaitingRoom, a_waiter_that_came_during_an_outage_does_not_begin_to_count_anew) {
     enter("a", std::nullopt, [&] {
         loop.time += 1s;
-        enter("b", std::nullopt);
-        enter("c", std::nullopt);
+        enter("b", std::nullopt, [&] { EXPECT_EQ(time_left(), 1s); });
+        enter("c", std::nullopt, [&] { EXPECT_EQ(time_left(), 10s) << "b has had an answer"; });
         loop.time += 9s;
         result.ec = errc::unreachable;
     });
     loop.run();
-    EXPECT_EQ(asked, "a?bc");
+    EXPECT_EQ(asked, "abc");
+}
+
+TEST_F(WaitingRoom, an_outage_counts_although_the_one_that_met_it_was_cancelled) {
+    for (const auto& [silence, left] : {std::pair{1000ms, 10000ms}, {9500ms, 2000ms}, {60000ms, 500ms}}) {
+        std::stop_source cancel;
+        stop = cancel.get_token();
+        enter("a", std::nullopt, [&, silence = silence, left = left] {
+            enter("b", std::nullopt, [this, left] { EXPECT_EQ(time_left(), left); });
+            loop.time += 1min;
+            *limit.answered_at = loop.now() - silence;
+            cancel.request_stop();
+            result.ec = errc::unknown_outcome;
+        });
+        loop.run();
+    }
+    EXPECT_EQ(asked, "ababab");
+}
+
+TEST_F(WaitingRoom, in_an_outage_one_waiter_asks_beside_a_timed_one_and_the_others_give_up_with_it) {
+    enter("a", 1min, [&] {
+        enter("b", std::nullopt, [&] {
+            EXPECT_EQ(time_left(), 500ms);
+            loop.pass(500ms);
+            result.ec = errc::unreachable;
+        });
+        enter("c", std::nullopt);
+        enter("d", 2min);
+        loop.pass(10s - 1ms);
+        EXPECT_EQ(asked, "a");
+        loop.pass(1ms);
+        EXPECT_EQ(asked, "ab!c");
+        enter("e", std::nullopt);
+        loop.pass(10s);
+        EXPECT_EQ(asked, "ab!ce") << "and it is not d's turn yet";
+    });
+    loop.run();
+    EXPECT_EQ(asked, "ab!ced");
+}
+
+TEST_F(WaitingRoom, nobody_asks_out_of_turn_while_the_server_answers) {
+    for (const auto patience : {0ms, 100ms, 10000ms, std::chrono::milliseconds::max()}) {
+        gives_up_after = patience;
+        enter("a", std::nullopt, [&] {
+            *limit.answered_at = loop.now();
+            enter("b", std::nullopt);
+            for (int second = 0; second < 60; ++second) {
+                loop.pass(1400ms);
+                *limit.answered_at = loop.now();
+            }
+            asked += '.';
+        });
+        loop.run();
+        EXPECT_EQ(std::exchange(asked, {}), "a.b") << patience.count();
+    }
 }
 
 } // namespace

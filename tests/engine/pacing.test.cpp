@@ -316,9 +316,18 @@ TEST_F(Pacing, gives_up_after_grants_that_do_not_count_but_not_because_of_one_lo
 
 TEST_F(Pacing, counts_an_outage_that_the_caller_has_waited_through_behind_others) {
     for (const bool is_outage : {false, true}) {
-        auto it = made({.since = t0 - 9s, .is_outage = is_outage});
+        auto it = made({.since = t0 - 20s, .in_vain_since = is_outage ? std::optional{t0 - 9s} : std::nullopt});
         EXPECT_EQ(it.attempt(t0), is_outage ? t0 + 1s : t0 + 10s);
     }
+}
+
+TEST_F(Pacing, tells_those_behind_the_caller_when_the_server_has_answered) {
+    auto answered_at = t0 - 1h;
+    auto it = made({.answered_at = &answered_at});
+    it.attempt(t0);
+    EXPECT_EQ(answered_at, t0 - 1h);
+    it.busy(t0 + 1ms);
+    EXPECT_EQ(answered_at, t0 + 1ms);
 }
 
 } // namespace

@@ -102,9 +102,9 @@ mistake(anybody_may_release process_lock process_lock.hpp "if (!may_let_go()) {\
 # What the coroutines of an Asio program share.
 mistake(nobody_asks_next event_loop asio/waiting_room.hpp "        if (others.empty()) {\n            lines_"
         "        if (others.empty() || PLANTED(nobody_asks_next)) {\n            lines_")
-mistake(deadlines_are_forgotten event_loop asio/waiting_room.hpp "        if (who->deadline) {"
-        "        if (who->deadline && !PLANTED(deadlines_are_forgotten)) {")
-mistake(stops_are_not_heard event_loop asio/waiting_room.hpp "        who->on_stop.emplace(stop, leave);"
+mistake(deadlines_are_forgotten event_loop asio/waiting_room.hpp "if (who->deadline || who->stop"
+        "if ((who->deadline && !PLANTED(deadlines_are_forgotten)) || who->stop")
+mistake(stops_are_not_heard event_loop asio/waiting_room.hpp "        who->on_stop.emplace(stop, call_for(who));"
         "if (!PLANTED(stops_are_not_heard)) { @TEXT@ }")
 
 # The waiting line.

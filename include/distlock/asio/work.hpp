@@ -15,7 +15,9 @@
 #include "distlock/lock_options.hpp"
 #include "distlock/outcome.hpp"
 
+#include <algorithm>
 #include <atomic>
+#include <bit>
 #include <chrono>
 #include <cstdint>
 #include <exception>
@@ -25,6 +27,7 @@
 #include <stop_token>
 #include <string>
 #include <system_error>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -65,13 +68,22 @@ struct asio_state {
         : server{std::move(over)}
         , is_shared{is_for_several}
         , gives_up_after{options.give_up_after}
-        , asks_for{std::to_string(options.replicas) + ' ' + std::to_string(gives_up_after.count()) + ' '}
-        , keys{(text_of(what) + ...)}
+        , asks_for{kind_of(options, (std::is_same_v<What, std::vector<std::string>> || ...))}
+        , keys{(text_of(what) + ...) + (options.fenced ? " and their counters" : "")}
         , lock{server->conn, std::move(what)..., std::move(options)} {
         asks_for += lock.key();
     }
 
-    static std::string text_of(std::int64_t permits) { return ' ' + std::to_string(permits); }
+    /// Only locks of one kind wait behind each other, because the others may get a lock that these cannot: a ttl can be shorter than the way to the
+    /// server, and a cluster refuses several keys while it moves their slot.
+    static std::string kind_of(const lock_options& options, bool has_several_keys) {
+        constexpr std::chrono::milliseconds always_enough{2048};
+        const auto ttl = std::bit_floor(static_cast<unsigned>(std::min(options.ttl, always_enough).count()));
+        return text_of(options.replicas) + text_of(options.give_up_after.count()) + text_of(ttl) +
+               (has_several_keys ? '+' : ' ');
+    }
+
+    static std::string text_of(std::int64_t number) { return ' ' + std::to_string(number); }
     static std::string text_of(const std::string& key) { return text_of(std::ssize(key)) + ' ' + key; }
     static std::string text_of(const std::vector<std::string>& keys) {
         std::string all;
@@ -84,7 +96,7 @@ struct asio_state {
     const std::shared_ptr<server_type> server;
     const bool is_shared; // several owners can hold the lock at once
     const std::chrono::milliseconds gives_up_after;
-    std::string asks_for;   // the first key, behind the options that decide when the lock counts or is given up
+    std::string asks_for;   // its kind, and the first key
     const std::string keys; // all of them
     engine lock;
     turns turn{*server->on};
@@ -132,15 +144,12 @@ struct asio_work {
     static body<Results...> acquiring(const wait_limit& limit) {
         return [limit](const handle& its, const started<Results...>& op) {
             using waiter = waiting_room<fibers>::waiter;
-            const auto ask = [its, op, limit](const waiter& me, const failure* others) {
+            const auto ask = [its, op](const waiter& me, const failure* others) {
                 const auto work = [&](std::error_code& ec) {
-                    auto mine = limit;
-                    mine.since = me.since;
-                    mine.is_outage = me.is_outage;
                     if (!its->lock.owns_lock()) {
                         ++its->attempts;
                     }
-                    const bool is_ours = others == nullptr && its->lock.acquire(mine, op->stop(), ec, nullptr);
+                    const bool is_ours = others == nullptr && its->lock.acquire(me.limit, op->stop(), ec, nullptr);
                     if (is_ours && op->stop().stop_requested()) { // cancelled meanwhile
                         its->lock.give_back();
                     }
@@ -148,8 +157,7 @@ struct asio_work {
                 };
                 return conclude<Results...>(its, *op, work, others);
             };
-            const std::shared_ptr<waiter> me{
-                new waiter{ask, its->asks_for, its->gives_up_after, limit.deadline, its->keys}};
+            const std::shared_ptr<waiter> me{new waiter{ask, its->asks_for, its->gives_up_after, limit, its->keys}};
             // Owners that can share the lock ask the server at once, and do not wait for each other's answers. Nor does the owner itself
             // wait for its error, because the others wait for the owner.
             if (limit.waits && limit.is_valid() && !limit.shares && !its->is_shared && !its->lock.owns_lock()) {

@@ -19,8 +19,10 @@ struct wait_limit {
     bool shares = false;
     /// Since when the caller has been waiting already, behind others in this process that want the lock too.
     std::optional<lease_clock::time_point> since{};
-    /// Those others have had no useful answer in all that time.
-    bool is_outage = false;
+    /// Since when those others have had no useful answer.
+    std::optional<lease_clock::time_point> in_vain_since{};
+    /// Unless it is null, this is set whenever the server says that the lock is busy: for those that wait behind the caller.
+    lease_clock::time_point* answered_at = nullptr;
 
     static constexpr wait_limit once() noexcept { return {.waits = false}; }
 

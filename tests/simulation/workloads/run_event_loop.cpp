@@ -204,14 +204,12 @@ private:
         const auto got = std::make_shared<bool>(false);
         all_.waits(one);
         on_loop(me, [this, &one, limit, got](const auto& done) {
-            const auto ask = [this, &one, limit, got, done](const room::waiter& as, const detail::failure* others) {
+            const auto ask = [this, &one, got, done](const room::waiter& as, const detail::failure* others) {
                 detail::failure met;
                 if (others != nullptr) {
                     met = *others;
                 } else {
-                    auto mine = limit;
-                    mine.since = as.since;
-                    *got = one.lock.acquire(mine, one.stop.get_token(), met.ec, nullptr);
+                    *got = one.lock.acquire(as.limit, one.stop.get_token(), met.ec, nullptr);
                 }
                 if (*got) {
                     const std::string token{me_.ask([&] { return one.lock.token(); })};
@@ -225,9 +223,9 @@ private:
                 done();
                 return met;
             };
-            waiting_.enter(std::shared_ptr<room::waiter>{new room::waiter{ask, books_.key(), options_.give_up_after,
-                                                                          limit.deadline}},
-                           one.stop.get_token());
+            waiting_.enter(
+                std::shared_ptr<room::waiter>{new room::waiter{ask, books_.key(), options_.give_up_after, limit}},
+                one.stop.get_token());
         });
         all_.waits_no_more(one);
         auto due = limit.deadline.value_or(lease_clock::time_point::max());
