@@ -6,6 +6,7 @@
 #include "distlock/detail/no_connection.hpp"
 #include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/lockable.hpp"
+#include "distlock/engine/outages.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
 #include "distlock/lock_options.hpp"
@@ -44,6 +45,9 @@ class recursive_lock : detail::lockable<recursive_lock<Lock>, lease_clock> {
     // A process_lock looks for the members that need these.
     static constexpr bool shows_options = requires(const Lock& its) { its.fenced(); };
     static constexpr bool shows_outages = requires(const Lock& its) { its.unanswered_since(); };
+    static constexpr bool shows_failures = requires(const Lock& its) {
+        its.unanswered_since(detail::of_failed_call{});
+    };
     // And it lacks the members that need these.
     static constexpr bool changes_ttl = requires(Lock & its) { its.extend(std::chrono::milliseconds{}); };
     static constexpr bool shows_release = requires(Lock & its) { its.last_release(); };
@@ -129,6 +133,9 @@ public:
     milliseconds min_hold() const noexcept requires shows_options { return lock_.min_hold(); }
     lease_clock::time_point unanswered_since() const noexcept requires shows_outages {
         return lock_.unanswered_since();
+    }
+    lease_clock::time_point unanswered_since(detail::of_failed_call tag) const noexcept requires shows_failures {
+        return lock_.unanswered_since(tag);
     }
     std::string_view key() const noexcept { return lock_.key(); }
     std::string_view token() const noexcept { return lock_.token(); }

@@ -769,6 +769,12 @@ TEST_F(Acquire, unanswered_since_lasts_until_the_server_answers_or_the_call_retu
     EXPECT_FALSE(lock.try_lock_for(1s, ec));
     look();
     EXPECT_EQ(seen, (std::vector{manual_clock::start(), never, never}));
+
+    EXPECT_EQ(lock.unanswered_since(detail::of_failed_call{}), redis.calls().back().at);
+    redis.expect(set(any())).answers(reply::nil());
+    redis.expect(ask()).answers(held_for(60'000));
+    EXPECT_FALSE(lock.try_lock());
+    EXPECT_EQ(lock.unanswered_since(detail::of_failed_call{}), never);
 }
 
 TEST_F(Acquire, the_answer_of_a_very_distant_server_is_not_overdue_before_it_can_arrive) {
@@ -795,6 +801,18 @@ TEST_F(Acquire, unanswered_since_also_counts_the_release_of_an_earlier_attempt) 
     redis.expect(ask()).answers(held_for(60'000));
     EXPECT_FALSE(lock.try_lock());
     EXPECT_EQ(seen, (std::vector{manual_clock::start(), manual_clock::start() + 1s}));
+}
+
+TEST_F(Acquire, an_old_token_is_released_again_if_the_stream_was_closed_while_it_was_idle) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(capture(token))).fails(errc::unknown_outcome);
+    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    EXPECT_FALSE(lock.try_lock(ec));
+    redis.expect(del(same_as(token))).fails(errc::unknown_outcome);
+    redis.expect(del(same_as(token))).answers(gone());
+    redis.expect(set(capture(token)));
+    EXPECT_TRUE(lock.try_lock(ec)) << ec.message();
+    expect_release(token);
 }
 
 TEST_F(Acquire, an_attempt_is_undone_after_the_error_of_a_proxy) {

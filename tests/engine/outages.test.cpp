@@ -101,6 +101,21 @@ TEST_F(Outages, go_on_after_a_call_has_returned_only_if_it_turns_out_to_have_fai
     }
 }
 
+TEST_F(Outages, go_on_while_a_failed_call_is_not_noted_yet) {
+    struct failed_lock : asking_lock {
+        using asking_lock::unanswered_since;
+        lease_clock::time_point unanswered_since(detail::of_failed_call /*tag*/) const { return asked; }
+        lease_clock::time_point asked = clock::now();
+    };
+    const failed_lock other;
+    manual_clock::advance(3s);
+    EXPECT_TRUE(it.covers_wait(other, other.asked, true, {}));
+    it.note(other.asked, false, errc::unreachable, "first");
+    EXPECT_TRUE(it.covers_wait(other, other.asked, true, {}));
+    manual_clock::advance(1h);
+    EXPECT_FALSE(it.covers_wait(other, clock::now(), false, {})) << "the next call has not begun yet";
+}
+
 TEST_F(Outages, are_over_soon_after_the_last_call_that_failed_if_the_next_one_is_answered) {
     const auto asked = clock::now();
     manual_clock::advance(3s);

@@ -16,6 +16,9 @@
 
 namespace distlock::detail {
 
+/// Asks a lock's unanswered_since() about the call that has just failed.
+struct of_failed_call {};
+
 /// Of the threads that share a lock object, only one asks the server. This class tells the others when that one gets no answers, so that they do not
 /// take an outage for a busy lock. Any thread may call any member.
 template <threading_clock Clock>
@@ -33,8 +36,8 @@ public:
             failing_since_ = time_point::max();
         } else {
             const std::lock_guard guard{monitor_};
-            failed_at_ = Clock::now();
             failing_since_ = std::min(asked, failing_since_.load());
+            failed_at_ = Clock::now(); // last, because it tells covers_wait() that this failure is noted
             why_ = std::move(why);
             if (was_patient) {
                 error_ = ec;
@@ -81,7 +84,7 @@ public:
             const auto lately = has_waited ? std::max(long_ago, ended - shortest_exchange) : long_ago;
             bool has_returned = false; // a call or a question; then only a failure that is noted counts
             for (auto now = ended; !stop.stop_requested(); now = Clock::now()) {
-                const auto unanswered = lock.unanswered_since();
+                const auto unanswered = unanswered_since(lock);
                 has_returned = has_returned || unanswered == time_point::max();
                 const bool have_calls_failed = failing_since_.load() <= long_ago;
                 if (have_calls_failed && failed_at_.load() > lately) {
@@ -105,6 +108,18 @@ public:
     }
 
 private:
+    /// Also covers the moment between the end of a failed call and note(). Waits that begin together end together, so it is met often.
+    template <class Lock>
+    time_point unanswered_since(const Lock& lock) const {
+        const auto since = lock.unanswered_since();
+        if constexpr (requires { lock.unanswered_since(of_failed_call{}); }) {
+            if (const auto last = lock.unanswered_since(of_failed_call{}); last > failed_at_.load()) {
+                return std::min(since, last);
+            }
+        }
+        return since;
+    }
+
     const std::string name_;
     std::atomic<std::uint64_t> count_{0};
     // All calls between these two times have failed.
