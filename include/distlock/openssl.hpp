@@ -71,7 +71,10 @@ private:
         if (certificate_file.empty() && !key_file.empty()) {
             refuse("a key_file needs a certificate_file");
         }
-        for (const auto* const path : {&ca_file, &ca_directory, &certificate_file, &key_file}) {
+        for (const auto* const path : {&ca_file, &ca_directory, &certificate_file, &key_file, &server_name}) {
+            if (path->find('\0') != path->npos) { // OpenSSL would cut it off there
+                refuse("a path or the server_name contains a zero octet");
+            }
             if (path->find("-----BEGIN") != path->npos) { // other messages repeat the path, and may end up in a log
                 refuse("a path is expected, not the text of a certificate or a key");
             }

@@ -203,6 +203,8 @@ TEST_F(OpenSsl, FilesThatAreOfNoUseAreRefusedAtOnce) {
                   .find("is not the certificate's"),
               std::string::npos);
     EXPECT_EQ(refused({.certificate_file = "-----BEGIN PRIVATE KEY-----\nsecret"}).find("secret"), std::string::npos);
+    EXPECT_NE(refused({.ca_file = trusted().ca_file() + '\0' + "x"}).find("zero octet"), std::string::npos);
+    EXPECT_NE(refused({.server_name = std::string{"a\0b", 3}}).find("zero octet"), std::string::npos);
 }
 
 // ---- trouble
