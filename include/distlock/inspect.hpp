@@ -37,7 +37,7 @@ struct lock_info {
 /// Returns who holds `key`, or nothing if it is free. One round trip; blocks for the connection's time-out, at most
 /// ten seconds. Sets `ec` if there is a problem with the server, or if the key is not a lock (errc::refused,
 /// WRONGTYPE). Then `why`, unless it is null, gets the reason. If the masters of a quorum disagree, this is the answer
-/// that most of them gave, even if that is no majority; but only a majority can say that the lock is free.
+/// that most of them gave, even if that is no majority; but only a majority can say that the lock is free. A key that is only kept for a waiter counts as held.
 ///
 /// It changes nothing, but it is a script, which the server treats as a write. So the user needs the right to write the key, and the answer waits
 /// during CLIENT PAUSE WRITE.

@@ -34,7 +34,7 @@ public:
     observer& operator=(const observer&) = delete;
     virtual ~observer() = default;
 
-    /// The lock was acquired, after `waited` and this many attempts.
+    /// The lock was acquired, after `waited` and this many attempts. adopt() does not call this, nor does detach() call released().
     virtual void acquired(std::string_view /*key*/, duration /*waited*/, std::uint64_t /*attempts*/) {}
     /// The caller gave up, because another owner held the lock all that time.
     virtual void contended(std::string_view /*key*/, duration /*waited*/, std::uint64_t /*attempts*/) {}
