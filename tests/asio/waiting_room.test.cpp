@@ -198,14 +198,19 @@ TEST_F(WaitingRoom, only_untimed_waits_give_up_together_and_not_with_one_that_wa
 }
 
 TEST_F(WaitingRoom, a_waiter_for_other_keys_keeps_its_turn_and_asks_for_itself) {
-    enter("a", std::nullopt, [&] {
-        keys = "k and z";
-        enter("b", std::nullopt, [&] { EXPECT_EQ(time_left(), 0s) << "one more refusal is enough"; });
-        loop.time += 10s;
-        result.ec = errc::refused;
-    });
-    loop.run();
-    EXPECT_EQ(asked, "ab");
+    for (const auto& refusal : {failure{errc::refused, "READONLY"},
+                                {errc::unknown_outcome, "\"k\" at here: NOPERM"},
+                                {errc::unknown_outcome, "ERR ACL failure in script"}}) {
+        keys = "k";
+        enter("a", std::nullopt, [&] {
+            keys = "k and z";
+            enter("b", std::nullopt, [&] { EXPECT_EQ(time_left(), 0s) << "one more refusal is enough"; });
+            loop.time += 10s;
+            result = refusal;
+        });
+        loop.run();
+        EXPECT_EQ(std::exchange(asked, {}), "ab") << refusal.why;
+    }
 }
 
 TEST_F(WaitingRoom, a_waiter_that_came_during_an_outage_does_not_begin_to_count_anew) {
@@ -255,6 +260,22 @@ TEST_F(WaitingRoom, in_an_outage_one_waiter_asks_beside_a_timed_one_and_the_othe
     });
     loop.run();
     EXPECT_EQ(asked, "ab!ced");
+}
+
+TEST_F(WaitingRoom, waiters_for_other_keys_that_are_refused_beside_a_timed_one_follow_each_other_at_once) {
+    enter("a", 1min, [&] {
+        for (const auto* const name : {"b", "c", "d"}) {
+            keys = name;
+            enter(name, std::nullopt, [&] {
+                loop.pass(time_left());
+                result.ec = errc::refused;
+            });
+        }
+        const auto begun = loop.now();
+        loop.pass(10s);
+        EXPECT_EQ(asked, "abcd");
+        EXPECT_EQ(loop.now() - begun, 10500ms);
+    });
 }
 
 TEST_F(WaitingRoom, nobody_asks_out_of_turn_while_the_server_answers) {

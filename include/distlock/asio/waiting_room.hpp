@@ -6,10 +6,12 @@
 #include "distlock/detail/next_waiter.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
+#include "distlock/protocol/server_errors.hpp"
 
 #include <algorithm>
 #include <chrono>
 #include <functional>
+#include <iterator>
 #include <list>
 #include <map>
 #include <memory>
@@ -19,6 +21,7 @@
 #include <string_view>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 namespace distlock::detail {
 
@@ -101,11 +104,6 @@ private:
     static time_point gives_up_at(const waiter& who, const line& in) noexcept {
         return outage_since(who, in) + patience(who);
     }
-    /// Lets the outage so far count for a waiter that is about to ask, but leaves it `at_least`.
-    void count_outage(waiter& who, const line& in, lease_clock::duration at_least) const noexcept {
-        const auto now = on_.now();
-        who.limit.in_vain_since = std::min(now, std::max(outage_since(who, in), now + at_least - patience(who)));
-    }
 
     void ask(waiter& who, typename lines::iterator at) {
         auto& in = at->second;
@@ -116,21 +114,22 @@ private:
         if (!met.ec) {
             in.answered_at = on_.now();
         }
-        // When the server is unreachable, all that have waited long enough give up together, and not one after the other. Timed waits go on
-        // until their deadlines.
         const bool was_stopped = who.stop.stop_requested();
         const bool has_given_up = !who.deadline && !was_stopped &&
                                   (met.ec == errc::unreachable || met.ec == errc::unknown_outcome ||
                                    met.ec == errc::refused || met.ec == errc::not_replicated);
-        const auto is_due = [&](const auto& each) {
-            return !each->deadline && (each->keys == who.keys || met.ec != errc::refused) &&
-                   on_.now() - *each->limit.since >= patience(*each);
-        };
-        while (has_given_up && std::ranges::any_of(others, is_due)) {
-            const auto next = take(others, std::ranges::find_if(others, is_due));
-            next->ask(*next, &met);
+        if (has_given_up) {
+            give_up_with(who, met, others);
         }
-        if (std::exchange(in.has_two_askers, false)) {
+        if (in.has_two_askers) { // the other one goes on, so we only need a successor that is due to give up too
+            const auto is_overdue = [&](const auto& each) {
+                return !each->deadline && on_.now() >= gives_up_at(*each, in);
+            };
+            const auto next = has_given_up ? std::ranges::find_if(others, is_overdue) : others.end();
+            in.has_two_askers = next != others.end();
+            if (in.has_two_askers) {
+                let_ask(next, at, {});
+            }
             return;
         }
         if (others.empty()) {
@@ -140,9 +139,32 @@ private:
         // Thousands may be cancelled or run out of time together. A search after each of them would take quadratic time.
         const bool is_late = had_time && !was_stopped && (met.ec || (who.deadline && on_.now() >= *who.deadline));
         const departure last{is_late, was_stopped, who.follows_a_stop};
-        const auto next = take(others, next_waiter(others, last, on_.now(), [](const auto&) { return true; }));
-        count_outage(*next, in, has_given_up ? lease_clock::duration::zero() : last_chance);
-        on_.start([this, next, at] { ask(*next, at); }, true);
+        let_ask(next_waiter(others, last, on_.now(), [](const auto&) { return true; }), at,
+                has_given_up ? std::chrono::milliseconds::zero() : last_chance);
+    }
+    /// When the server is unreachable, all that have waited long enough give up together, and not one after the other. Timed waits go on
+    /// until their deadlines.
+    void give_up_with(const waiter& first, const failure& met, queue& others) {
+        // If a right is missing, the undo is refused too, and then the error is errc::unknown_outcome.
+        const bool may_be_its_keys =
+            met.ec == errc::refused || met.why.find("NOPERM") != std::string::npos || protocol::forbids_a_step(met.why);
+        const auto now = on_.now();
+        std::vector<std::shared_ptr<waiter>> due;
+        std::ranges::copy_if(others, std::back_inserter(due), [&](const auto& each) {
+            return !each->deadline && (each->keys == first.keys || !may_be_its_keys) &&
+                   now - *each->limit.since >= patience(*each);
+        });
+        for (const auto& each : due) {
+            take(others, *each->place)->ask(*each, &met);
+        }
+    }
+    /// Gives a queued waiter its turn. The outage so far counts for it, but leaves it `at_least` this long.
+    void let_ask(typename queue::iterator which, typename lines::iterator at, lease_clock::duration at_least) {
+        const auto who = take(at->second.queued, which);
+        const auto now = on_.now();
+        who->limit.in_vain_since =
+            std::min(now, std::max(outage_since(*who, at->second), now + at_least - patience(*who)));
+        on_.start([this, who, at] { ask(*who, at); }, true);
     }
 
     /// Returns what a waiter's alarm and stop token call, on any thread.
@@ -165,10 +187,8 @@ private:
         } else if (const auto due = gives_up_at(*who, in); on_.now() < due || in.has_two_askers) {
             who->alarm = on_.call_at(std::max(due, on_.now() + last_chance), call_for(who));
         } else {
-            take(in.queued, *who->place);
             in.has_two_askers = true;
-            count_outage(*who, in, last_chance);
-            ask(*who, at);
+            let_ask(*who->place, at, last_chance);
         }
     }
 

@@ -263,7 +263,11 @@ private:
         decltype(work(met.ec)) result{};
         try {
             result = work(met.ec);
-            met = others != nullptr ? *others : failure{met.ec, met.ec ? its->lock.last_error() : std::string{}};
+            if (others != nullptr) { // its text may name other keys
+                met = {others->ec, others->why + " (the error of a lock that waited in front of this one)"};
+            } else if (met.ec) {
+                met.why = its->lock.last_error();
+            }
         } catch (const std::exception& error) { // out of memory, or no random numbers from the system
             met = {std::make_error_code(std::errc::not_enough_memory), error.what()};
         }
