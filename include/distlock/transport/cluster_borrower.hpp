@@ -369,11 +369,12 @@ private:
             const bool is_short = i == 0 && deadline > now && at(*to).has_to_connect();
             // Only for attempts: otherwise one slow node would keep a watchdog from noticing stops at all others.
             const bool is_attempt = protocol::takes_a_lock(argv);
+            const bool shows_distance = is_attempt && at(*to).is_open();
             if (is_attempt) {
                 at(*to).expect(here().waiting.latest_answer);
             }
             auto answer = operation(at(*to), is_short ? now + (deadline - now) / 2 : deadline);
-            if (is_attempt && !ec) { // WAIT may follow, and by then the latest answer may be that of a nearer node
+            if (shows_distance && !ec) { // WAIT may follow, and by then the latest answer may be that of a nearer node
                 constexpr lease_clock::duration farthest = std::chrono::milliseconds{300};
                 at(*to).expect(std::min(Clock::now() - now, farthest));
             }
