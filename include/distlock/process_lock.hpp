@@ -277,8 +277,10 @@ private:
         }
         const bool acquired = detail::acquire(lock_, limit, stop, ec, why);
         gave_up_at_ = acquired ? time_point::min() : Clock::now();
-        if (!ec || !stop.stop_requested()) { // a call that is cut short says nothing about the server
+        if (!ec || !stop.stop_requested()) {
             outages_.note(asked, has_patience, ec, ec ? detail::reason_of(lock_, ec) : std::string{});
+        } else {
+            outages_.note_stopped(lock_, detail::reason_of(lock_, ec));
         }
         if (!acquired) {
             turn_.prefer_patient();

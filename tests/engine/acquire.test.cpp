@@ -777,6 +777,18 @@ TEST_F(Acquire, unanswered_since_lasts_until_the_server_answers_or_the_call_retu
     EXPECT_EQ(lock.unanswered_since(detail::of_failed_call{}), never);
 }
 
+TEST_F(Acquire, a_stopped_call_only_counts_as_failed_if_an_answer_was_well_overdue) {
+    for (const auto silence : {99ms, 100ms}) {
+        blocking_lock lock{redis, "k", {.ttl = 10s}};
+        std::stop_source stop;
+        const auto asked = manual_clock::now();
+        redis.expect(set(any())).fails(errc::unreachable).after(silence).meanwhile([&] { stop.request_stop(); });
+        lock.lock(stop.get_token(), ec);
+        EXPECT_EQ(lock.unanswered_since(detail::of_failed_call{}),
+                  silence == 99ms ? lease_clock::time_point::max() : asked);
+    }
+}
+
 TEST_F(Acquire, the_answer_of_a_very_distant_server_is_not_overdue_before_it_can_arrive) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     redis.expect(set(any())).answers(reply::nil()).after(450ms);

@@ -26,6 +26,11 @@ protected:
         lease_clock::time_point unanswered_since() const noexcept { return since; }
         lease_clock::time_point since = lease_clock::time_point::max();
     };
+    struct failed_lock : asking_lock {
+        using asking_lock::unanswered_since;
+        lease_clock::time_point unanswered_since(detail::of_failed_call /*tag*/) const { return asked; }
+        lease_clock::time_point asked = clock::now();
+    };
 
     Outages() { manual_clock::reset(); }
     bool covers(lease_clock::duration wait) const { return it.covers_wait(lock, clock::now() - wait, wait > 0s, {}); }
@@ -102,11 +107,6 @@ TEST_F(Outages, go_on_after_a_call_has_returned_only_if_it_turns_out_to_have_fai
 }
 
 TEST_F(Outages, go_on_while_a_failed_call_is_not_noted_yet) {
-    struct failed_lock : asking_lock {
-        using asking_lock::unanswered_since;
-        lease_clock::time_point unanswered_since(detail::of_failed_call /*tag*/) const { return asked; }
-        lease_clock::time_point asked = clock::now();
-    };
     const failed_lock other;
     manual_clock::advance(3s);
     EXPECT_TRUE(it.covers_wait(other, other.asked, true, {}));
@@ -114,6 +114,26 @@ TEST_F(Outages, go_on_while_a_failed_call_is_not_noted_yet) {
     EXPECT_TRUE(it.covers_wait(other, other.asked, true, {}));
     manual_clock::advance(1h);
     EXPECT_FALSE(it.covers_wait(other, clock::now(), false, {})) << "the next call has not begun yet";
+}
+
+TEST_F(Outages, may_consist_of_stopped_calls_that_follow_each_other) {
+    const auto stop_after = [&](lease_clock::duration time) {
+        manual_clock::advance(1ms);
+        const failed_lock other;
+        manual_clock::advance(time);
+        it.note_stopped(other, "stopped");
+    };
+    stop_after(600ms);
+    EXPECT_FALSE(covers(2s));
+    stop_after(600ms);
+    EXPECT_TRUE(covers(2s));
+    EXPECT_TRUE(it.describe().starts_with("stopped: "));
+    manual_clock::advance(1s);
+    stop_after(600ms);
+    EXPECT_FALSE(covers(2s)) << "the server may have answered in between";
+    manual_clock::advance(600ms);
+    it.note_stopped(failed_lock{{}, lease_clock::time_point::max()}, "answered");
+    EXPECT_FALSE(covers(2s));
 }
 
 TEST_F(Outages, are_over_soon_after_the_last_call_that_failed_if_the_next_one_is_answered) {

@@ -46,6 +46,19 @@ public:
         }
     }
 
+    /// The same for a call of `lock` that was cut short by a stop. It only counts if it had been asking in vain.
+    template <class Lock>
+    void note_stopped(const Lock& lock, std::string why) {
+        if (const auto since = unnoted_failure(lock); since != time_point::max()) {
+            const std::lock_guard guard{monitor_};
+            // Stopped calls that had an answer are not noted, so a gap has to end an outage.
+            const bool goes_on = since - failed_at_.load() < certain_outage;
+            failing_since_ = goes_on ? std::min(since, failing_since_.load()) : since;
+            failed_at_ = Clock::now();
+            why_ = std::move(why);
+        }
+    }
+
     /// How often a call without a deadline has given up, and the error of the last one.
     /// @{
     std::uint64_t count() const noexcept { return count_; }
@@ -75,7 +88,6 @@ public:
     bool covers_wait(const Lock& lock, time_point begun, bool has_waited, const std::stop_token& stop) const {
         if constexpr (requires { lock.unanswered_since(); }) {
             constexpr lease_clock::duration shortest_outage = std::chrono::milliseconds{20};
-            constexpr lease_clock::duration certain_outage = std::chrono::seconds{1};
             constexpr std::chrono::milliseconds moment{5};
             const auto ended = Clock::now();
             // Not the whole wait, because threads that come together do not ask together.
@@ -84,7 +96,9 @@ public:
             const auto lately = has_waited ? std::max(long_ago, ended - shortest_exchange) : long_ago;
             bool has_returned = false; // a call or a question; then only a failure that is noted counts
             for (auto now = ended; !stop.stop_requested(); now = Clock::now()) {
-                const auto unanswered = unanswered_since(lock);
+                auto unanswered = lock.unanswered_since();
+                // Waits that begin together end together, so we often come between the end of that call and note().
+                unanswered = std::min(unanswered, unnoted_failure(lock));
                 has_returned = has_returned || unanswered == time_point::max();
                 const bool have_calls_failed = failing_since_.load() <= long_ago;
                 if (have_calls_failed && failed_at_.load() > lately) {
@@ -108,16 +122,17 @@ public:
     }
 
 private:
-    /// Also covers the moment between the end of a failed call and note(). Waits that begin together end together, so it is met often.
+    static constexpr lease_clock::duration certain_outage = std::chrono::seconds{1};
+
+    /// Since when the last call of `lock` had asked in vain, if it has failed and is not noted yet; otherwise time_point::max().
     template <class Lock>
-    time_point unanswered_since(const Lock& lock) const {
-        const auto since = lock.unanswered_since();
+    time_point unnoted_failure(const Lock& lock) const {
         if constexpr (requires { lock.unanswered_since(of_failed_call{}); }) {
-            if (const auto last = lock.unanswered_since(of_failed_call{}); last > failed_at_.load()) {
-                return std::min(since, last);
+            if (const auto since = lock.unanswered_since(of_failed_call{}); since > failed_at_.load()) {
+                return since;
             }
         }
-        return since;
+        return time_point::max();
     }
 
     const std::string name_;
