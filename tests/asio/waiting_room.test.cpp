@@ -225,6 +225,16 @@ TEST_F(WaitingRoom, a_waiter_that_came_during_an_outage_does_not_begin_to_count_
     EXPECT_EQ(asked, "abc");
 }
 
+// It may have to wait behind another queue before it asks.
+TEST_F(WaitingRoom, without_an_outage_the_next_waiter_counts_from_its_own_first_question) {
+    enter("a", std::nullopt, [&] {
+        enter("b", std::nullopt, [&] { EXPECT_FALSE(limit.in_vain_since); });
+        loop.time += 1min;
+    });
+    loop.run();
+    EXPECT_EQ(asked, "ab");
+}
+
 TEST_F(WaitingRoom, an_outage_counts_although_the_one_that_met_it_was_cancelled) {
     for (const auto& [silence, left] : {std::pair{1000ms, 10000ms}, {9500ms, 2000ms}, {60000ms, 500ms}}) {
         std::stop_source cancel;

@@ -330,5 +330,14 @@ TEST_F(Pacing, tells_those_behind_the_caller_when_the_server_has_answered) {
     EXPECT_EQ(answered_at, t0 + 1ms);
 }
 
+TEST_F(Pacing, asks_once_a_second_for_those_behind_the_caller) {
+    EXPECT_EQ(made({}).longest_rest(t0, 2s), 2s);
+    auto answered_at = t0 - 300ms;
+    const auto it = made({.answered_at = &answered_at});
+    EXPECT_EQ(it.longest_rest(t0, 2s), 700ms);
+    answered_at = lease_clock::time_point::min();
+    EXPECT_EQ(it.longest_rest(t0, 2s), 0s);
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -90,7 +90,7 @@ private:
     };
     using lines = std::map<std::string, line, std::less<>>;
 
-    // A waiter at the server asks once a second, so a longer silence is an outage.
+    // The one in front asks at least once a second (see pacing::longest_rest()), so a longer silence is an outage.
     static constexpr std::chrono::milliseconds longest_silence{1500};
     // The silence may have been a pause of this process. So unless another waiter has just failed, the server still gets this long.
     static constexpr std::chrono::milliseconds last_chance{500};
@@ -162,8 +162,9 @@ private:
     void let_ask(typename queue::iterator which, typename lines::iterator at, lease_clock::duration at_least) {
         const auto who = take(at->second.queued, which);
         const auto now = on_.now();
-        who->limit.in_vain_since =
-            std::min(now, std::max(outage_since(*who, at->second), now + at_least - patience(*who)));
+        if (const auto since = outage_since(*who, at->second); since < now) {
+            who->limit.in_vain_since = std::min(now, std::max(since, now + at_least - patience(*who)));
+        }
         on_.start([this, who, at] { ask(*who, at); }, true);
     }
 
