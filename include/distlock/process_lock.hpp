@@ -280,7 +280,7 @@ private:
         if (!ec || !stop.stop_requested()) {
             outages_.note(asked, has_patience, ec, ec ? detail::reason_of(lock_, ec) : std::string{});
         } else {
-            outages_.note_stopped(lock_, detail::reason_of(lock_, ec));
+            outages_.note_stopped(lock_, asked, detail::reason_of(lock_, ec));
         }
         if (!acquired) {
             turn_.prefer_patient();

@@ -121,7 +121,7 @@ TEST_F(Outages, may_consist_of_stopped_calls_that_follow_each_other) {
         manual_clock::advance(1ms);
         const failed_lock other;
         manual_clock::advance(time);
-        it.note_stopped(other, "stopped");
+        it.note_stopped(other, other.asked, "stopped");
     };
     stop_after(600ms);
     EXPECT_FALSE(covers(2s));
@@ -131,9 +131,14 @@ TEST_F(Outages, may_consist_of_stopped_calls_that_follow_each_other) {
     manual_clock::advance(1s);
     stop_after(600ms);
     EXPECT_FALSE(covers(2s)) << "the server may have answered in between";
-    manual_clock::advance(600ms);
-    it.note_stopped(failed_lock{{}, lease_clock::time_point::max()}, "answered");
-    EXPECT_FALSE(covers(2s));
+}
+
+TEST_F(Outages, are_over_if_a_stopped_call_has_lasted_for_a_second_and_lacked_no_answer) {
+    it.note(clock::now(), true, errc::unreachable, "given up");
+    it.note_stopped(lock, clock::now() - 999ms, {});
+    EXPECT_TRUE(it.has_given_up_since(0));
+    it.note_stopped(lock, clock::now() - 1s, {});
+    EXPECT_FALSE(it.has_given_up_since(0));
 }
 
 TEST_F(Outages, are_over_soon_after_the_last_call_that_failed_if_the_next_one_is_answered) {

@@ -46,16 +46,19 @@ public:
         }
     }
 
-    /// The same for a call of `lock` that was cut short by a stop. It only counts if it had been asking in vain.
+    /// The same for a call of `lock` that was cut short by a stop. It counts as failed if it had been asking in vain, and
+    /// otherwise as answered, unless it was too short to tell.
     template <class Lock>
-    void note_stopped(const Lock& lock, std::string why) {
+    void note_stopped(const Lock& lock, time_point asked, std::string why) {
         if (const auto since = unnoted_failure(lock); since != time_point::max()) {
             const std::lock_guard guard{monitor_};
-            // Stopped calls that had an answer are not noted, so a gap has to end an outage.
+            // Short calls that had an answer are not noted, so a gap has to end an outage.
             const bool goes_on = since - failed_at_.load() < certain_outage;
             failing_since_ = goes_on ? std::min(since, failing_since_.load()) : since;
             failed_at_ = Clock::now();
             why_ = std::move(why);
+        } else if (Clock::now() - asked >= certain_outage) {
+            failing_since_ = time_point::max();
         }
     }
 
