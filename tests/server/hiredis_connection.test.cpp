@@ -1098,7 +1098,7 @@ TEST_F(HiredisConnection, AStrangerWithOurOldNumberIsLeftAlone) {
             last = run(*strangers.back(), {"CLIENT", "ID"}).as_integer();
         }
         EXPECT_EQ(last, ours) << "somebody else has got that number";
-        EXPECT_TRUE(test::eventually([&] { return run(conn, {"PING"}, ec) == reply::status("PONG"); }));
+        EXPECT_EQ(run(conn, {"PING"}, ec), reply::status("PONG")) << conn.last_error();
         EXPECT_EQ(run(*strangers.back(), {"CLIENT", "ID"}).as_integer(), ours) << "it had to connect again";
     }
 }
