@@ -542,6 +542,25 @@ TEST_F(asio_test, DoesNotWaitForWhoCannotHaveTheLock) {
     expect_no_keys();
 }
 
+TEST_F(asio_test, DoesNotFailWithALockThatGivesTheReplicasLessTime) {
+    run([&]() -> task {
+        lock_options options;
+        options.give_up_after = 100ms;
+        options.replicas = 1; // there is none
+        options.replica_timeout = 10ms;
+        asio_lock hasty{redis, "k", options};
+        hasty.async_lock(callback{[](std::error_code) {}});
+        asio_lock second{redis, "k", options}; // in an outage, two of a queue ask the server
+        second.async_lock(callback{[](std::error_code) {}});
+        options.replica_timeout = 50ms;
+        asio_lock lock{redis, "k", options};
+        detail::net_error ec;
+        co_await lock.async_lock(asio::redirect_error(asio::use_awaitable, ec));
+        EXPECT_NE(lock.last_error().find("replicas"), std::string::npos) << lock.last_error();
+        EXPECT_EQ(lock.last_error().find("in front of this one"), std::string::npos) << lock.last_error();
+    });
+}
+
 TEST_F(asio_test, HoldsNothingAfterATimeOutThatCameFirst) {
     run([&]() -> task {
         asio_lock lock{redis, "k"};

@@ -75,12 +75,13 @@ struct asio_state {
     }
 
     /// Only locks of one kind wait behind each other, because the others may get a lock that these cannot: a ttl can be shorter than the way to the
-    /// server, and a cluster refuses several keys while it moves their slot.
+    /// server, a replica_timeout shorter than the way to the replicas, and a cluster refuses several keys while it moves their slot.
     static std::string kind_of(const lock_options& options, bool has_several_keys) {
         constexpr std::chrono::milliseconds always_enough{2048};
         const auto ttl = std::bit_floor(static_cast<unsigned>(std::min(options.ttl, always_enough).count()));
-        return text_of(options.replicas) + text_of(options.give_up_after.count()) + text_of(ttl) +
-               (has_several_keys ? '+' : ' ');
+        const auto replica_timeout = options.replicas > 0 ? options.replica_timeout.count() : 0;
+        return text_of(options.replicas) + text_of(replica_timeout) + text_of(options.give_up_after.count()) +
+               text_of(ttl) + (has_several_keys ? '+' : ' ');
     }
 
     static std::string text_of(std::int64_t number) { return ' ' + std::to_string(number); }
