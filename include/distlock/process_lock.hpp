@@ -49,9 +49,9 @@ struct pass_options {
 ///     distlock::process_lock shared{lock};      // std::lock_guard guard{shared}; in any thread
 ///
 /// In an outage, when lock() gives up in one thread, it also fails in the threads that have been waiting for this lock meanwhile. Behind a
-/// timed wait, its give_up_after only begins when that wait has ended. A thread whose time runs out while another one asks in vain gets
-/// errc::unreachable, even if the server refuses that one: only that thread knows the reason. In the first three seconds of an outage it
-/// may get false instead, because a waiter hears from the server only every second or two.
+/// timed wait or one that is stopped, its give_up_after only begins when that wait has ended. A thread whose time runs out while another one
+/// asks in vain gets errc::unreachable, even if the server refuses that one: only that thread knows the reason. In the first three seconds of
+/// an outage it may get false instead, because a waiter hears from the server only every second or two.
 ///
 /// The threads have one place in the server's line together. A thread that gives up leaves it to the next one that has a second left, or
 /// else to the one with most time. An observer is told how long they have waited together.

@@ -150,6 +150,7 @@ private:
             met.ec == errc::refused || met.why.find("NOPERM") != std::string::npos || protocol::forbids_a_step(met.why);
         const auto now = on_.now();
         std::vector<std::shared_ptr<waiter>> due;
+        // Not gives_up_at(), which guesses an outage from a silence. Here the first one has proved it.
         std::ranges::copy_if(others, std::back_inserter(due), [&](const auto& each) {
             return !each->deadline && (each->keys == first.keys || !may_be_its_keys) &&
                    now - *each->limit.since >= patience(*each);
