@@ -15,13 +15,18 @@ class ReplicaCount : public lock_test {
 protected:
     static std::vector<word> wait() { return {"WAIT", "1", "50"}; }
     static lock_options on_a_replica() { return {.ttl = 10s, .replicas = 1, .replica_timeout = 50ms}; }
-    std::vector<word> extension() {
-        return {"EVAL", std::string{protocol::exclusive::extend_script.text}, "1", "k", same_as(token), "10000"};
+    static constexpr auto whole = "10000";
+    static constexpr auto brief = "1300";
+    std::vector<word> extension(const char* ttl = whole) {
+        return {"EVAL", std::string{protocol::exclusive::extend_script.text}, "1", "k", same_as(token), ttl};
     }
-    auto& expect_grant_and_wait() {
-        redis.expect(set(capture(token)));
-        redis.expect(extension()).answers(yes()).after(1ms);
+    auto& expect_wait(const char* ttl) {
+        redis.expect(extension(ttl)).answers(yes()).after(1ms);
         return redis.expect(wait());
+    }
+    auto& expect_grant_and_wait(const char* ttl = whole) {
+        redis.expect(set(capture(token)));
+        return expect_wait(ttl);
     }
 
     scripted_pipeline redis;
@@ -36,12 +41,38 @@ TEST_F(ReplicaCount, is_asked_for_together_with_an_extension) {
 }
 
 TEST_F(ReplicaCount, that_is_too_small_gives_the_lock_back) {
-    for (const auto& answer : {reply::integer(0), reply::nil()}) {
+    for (const auto& answer : {reply::nil(), reply::integer(0)}) {
         expect_grant_and_wait().answers(answer);
         redis.expect(del(same_as(token))).answers(yes());
         EXPECT_FALSE(lock.try_lock(ec));
         EXPECT_EQ(ec, errc::not_replicated);
         EXPECT_EQ(lock.last_error(), "\"k\" at script: 0 of 1 replicas have the lock");
+    }
+}
+
+TEST_F(ReplicaCount, after_one_that_was_too_small_a_brief_lease_is_confirmed_before_the_whole_one) {
+    expect_grant_and_wait().answers(reply::integer(0));
+    redis.expect(del(any())).answers(yes());
+    for (const int count : {0, 1}) {
+        expect_grant_and_wait(brief).answers(reply::integer(1));
+        expect_wait(whole).answers(reply::integer(count));
+        redis.expect(del(any())).answers(yes());
+    }
+    expect_grant_and_wait().answers(reply::integer(1));
+    redis.expect(del(any())).answers(yes());
+    for (const bool is_granted : {false, false, true, true}) {
+        EXPECT_EQ(lock.try_lock(ec), is_granted);
+        lock.unlock();
+    }
+}
+
+TEST_F(ReplicaCount, is_asked_for_only_once_if_the_ttl_is_too_short_for_two) {
+    pipelined_lock hasty{redis, "k", {.ttl = 2599ms, .replicas = 1, .replica_timeout = 50ms}};
+    for (const int count : {0, 1}) {
+        redis.expect({"SET", "k", capture(token), "NX", "PX", "2599"});
+        expect_wait("2599").answers(reply::integer(count));
+        redis.expect(del(any())).answers(yes());
+        EXPECT_EQ(hasty.try_lock(ec), count == 1);
     }
 }
 
@@ -52,7 +83,7 @@ TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_i
             redis.expect(set(any())).answers(reply::nil()).after(6s);
             redis.expect(ask()).answers(held_for(60'000));
         }
-        expect_grant_and_wait().answers(reply::integer(0));
+        expect_grant_and_wait(turn == 0 ? whole : brief).answers(reply::integer(0));
         redis.expect(del(any())).answers(yes());
     }
     lock.lock(ec);
@@ -63,20 +94,21 @@ TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_i
 TEST_F(ReplicaCount, that_stays_too_small_is_an_outage_until_the_lock_is_busy) {
     std::vector<bool> is_outage;
     const auto look = [&] { is_outage.push_back(lock.unanswered_since() != lease_clock::time_point::max()); };
-    for (int i = 0; i < 2; ++i) {
-        expect_grant_and_wait().answers(reply::integer(0)).meanwhile(look);
+    for (const auto* const ttl : {whole, brief}) {
+        expect_grant_and_wait(ttl).answers(reply::integer(0)).meanwhile(look);
         redis.expect(del(any())).answers(yes());
     }
     redis.expect(set(any())).answers(reply::nil());
     redis.expect(ask()).answers(held_for(60'000)).meanwhile(look);
-    expect_grant_and_wait().answers(reply::integer(1));
+    expect_grant_and_wait(brief).answers(reply::integer(1));
+    expect_wait(whole).answers(reply::integer(1));
     EXPECT_TRUE(lock.try_lock_for(1min));
     EXPECT_EQ(is_outage, (std::vector{false, true, false}));
     redis.expect(del(any())).answers(yes());
 }
 
 TEST_F(ReplicaCount, answers_that_come_too_late_end_a_wait_in_the_same_way) {
-    pipelined_lock brief{redis, "k", {.ttl = 90ms}};
+    pipelined_lock hasty{redis, "k", {.ttl = 90ms}};
     for (int turn = 0; turn < 3; ++turn) {
         if (turn > 0) {
             redis.expect_any("SET").answers(reply::nil()).after(6s);
@@ -85,7 +117,7 @@ TEST_F(ReplicaCount, answers_that_come_too_late_end_a_wait_in_the_same_way) {
         redis.expect_any("SET").after(100ms);
         redis.expect(del(any())).answers(yes()).after(80ms);
     }
-    brief.lock(ec);
+    hasty.lock(ec);
     EXPECT_EQ(ec, errc::lease_too_short);
 }
 
@@ -109,9 +141,9 @@ struct waiting_aside : scripted_pipeline {
 
 class ReplicaCountAside : public ReplicaCount {
 protected:
-    auto& expect_grant_and_extension() {
+    auto& expect_grant_and_extension(const char* ttl = whole) {
         conn.expect(set(capture(token))).after(10ms);
-        return conn.expect(extension());
+        return conn.expect(extension(ttl));
     }
 
     waiting_aside conn;
@@ -135,14 +167,17 @@ TEST_F(ReplicaCountAside, is_not_asked_for_if_the_lock_is_busy) {
 
 // A question for the replicas needs a write and a connection, and hundreds of threads may be waiting.
 TEST_F(ReplicaCountAside, is_not_asked_for_between_two_turns) {
-    for (int turn = 0; turn < 2; ++turn) {
-        expect_grant_and_extension().answers(yes());
+    const auto* const brief_at_this_distance = "1380";
+    for (const auto* const ttl : {whole, brief_at_this_distance}) {
+        expect_grant_and_extension(ttl).answers(yes());
         conn.expect(wait()).answers(reply::integer(0));
         conn.expect(del(same_as(token))).answers(yes());
         conn.expect(set(any())).answers(reply::nil()).after(6s);
         conn.expect(ask()).answers(held_for(60'000));
     }
-    expect_grant_and_extension().answers(yes());
+    expect_grant_and_extension(brief_at_this_distance).answers(yes());
+    conn.expect(wait()).answers(reply::integer(1));
+    conn.expect(extension()).answers(yes());
     conn.expect(wait()).answers(reply::integer(1));
     aside.lock();
     conn.expect(del(same_as(token))).answers(yes());

@@ -152,6 +152,24 @@ TEST_F(Replicas, are_waited_for_by_every_kind_of_lock) {
     replicas[0]->resume();
 }
 
+// The waiter may die while it waits for them.
+TEST_F(Replicas, that_were_missing_are_asked_with_a_brief_lease_first_by_any_lock_of_the_connection) {
+    suspend(*replicas[0]);
+    std::error_code ec;
+    EXPECT_FALSE((redis_lock{redis, "other", {.replicas = 2, .replica_timeout = 20ms}}.try_lock(ec)));
+    redis_lock lock{redis, "k", {.ttl = 1h, .replicas = 2, .replica_timeout = 1min}};
+    {
+        const std::jthread waiter{[&] { lock.lock(ec); }};
+        EXPECT_TRUE(eventually([&] { return primary_admin.info("blocked_clients") == "1"; }));
+        EXPECT_LT(primary_admin.command({"PTTL", "k"}).as_integer(), 65'000);
+        replicas[0]->resume();
+    }
+    EXPECT_TRUE(lock.owns_lock());
+    for (auto& each : admins) {
+        EXPECT_GT(each.command({"PTTL", "k"}).as_integer(), 3'000'000);
+    }
+}
+
 TEST_F(Replicas, that_are_missing_do_not_turn_a_stop_into_an_unknown_outcome) {
     redis_lock lock{redis, "k", {.replicas = 3, .replica_timeout = 300ms, .give_up_after = 1h}};
     std::error_code ec;

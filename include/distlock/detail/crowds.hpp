@@ -25,6 +25,8 @@ public:
 
     /// How long the server's latest answer to one of them took. A thread that has not asked yet has no answer of its own to judge by.
     std::atomic<lease_clock::duration> latest_answer{lease_clock::duration::zero()};
+    /// Whether too few replicas have confirmed the latest grant to one of them.
+    std::atomic<bool> lacked_replicas{false};
 
     /// Whether the last thread that asked for this key had to wait. Only a hint: keys that share a slot push each other out.
     /// @{

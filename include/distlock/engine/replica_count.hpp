@@ -12,6 +12,7 @@
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
+#include <optional>
 #include <system_error>
 
 namespace distlock::detail {
@@ -39,6 +40,16 @@ public:
                         : lease_clock::duration::zero();
     }
 
+    /// While replicas are missing, some waiter is nearly always in WAIT, and if that one dies, the key stays. So after a count that was too small,
+    /// a grant is first cut to the lease that this returns. It gets its ttl back when the replicas have confirmed that.
+    std::optional<std::chrono::milliseconds> brief_lease() {
+        const auto brief = std::chrono::ceil<std::chrono::milliseconds>(longest() + std::chrono::seconds{1} +
+                                                                        round_trips * server_.latest_answer());
+        const bool is_worth_it =
+            server_.lacked_replicas() && brief <= options_.ttl / 2; // the ttl has to cover two counts
+        return is_worth_it ? std::optional{brief} : std::nullopt;
+    }
+
     /// Called after a grant. `change` goes in front of WAIT, and has to return 1.
     /// Returns the reply to WAIT, an error reply, or nil if the replicas cannot have the grant. Blocks for up to
     /// `replica_timeout` and a few round trips, even beyond the deadline. Sets `ec` if the stream has failed, so that a new one is worth a try.
@@ -46,12 +57,13 @@ public:
         if constexpr (is_possible) {
             protocol::command question;
             question.add("WAIT").add(options_.replicas).add(options_.replica_timeout.count());
-            // Enough to open an extra stream too. Otherwise WAIT would hold up the shared one, and with it other locks' releases and renewals.
-            constexpr int round_trips = 8;
             const auto enough = Clock::now() + shortest_exchange + round_trips * server_.latest_answer() + longest();
             reply answer;
             const auto changed =
                 server_.execute_and_wait(change, question, longest(), answer, std::max(deadline, enough), ec);
+            if (!ec && answer.is_integer()) {
+                server_.note_lack_of_replicas(count(answer) < options_.replicas);
+            }
             return changed.is_integer(1) ? answer : changed.is_error() ? changed : reply{};
         } else {
             return {};
@@ -65,6 +77,9 @@ public:
     }
 
 private:
+    // Enough to open an extra stream too. Otherwise WAIT would hold up the shared one, and with it other locks' releases and renewals.
+    static constexpr int round_trips = 8;
+
     exchange<Conn>& server_;
     const lock_options& options_;
 };
