@@ -565,6 +565,33 @@ TEST_F(BorrowerReplicas, a_release_behind_their_wait_is_waited_for_when_the_conn
     EXPECT_EQ(time_taken_by([&] { only_shared.reset(); }), 400ms);
 }
 
+// The server runs them one after the other, and releases and renewals behind them all.
+TEST_F(BorrowerReplicas, that_are_missing_are_waited_for_by_only_a_few_on_the_shared_connection) {
+    changed = counted = "";
+    transport its{std::make_shared<server_access<one_thread_clock>>(access->to.with(1))};
+    const auto is_sent = [&] {
+        there.heard.clear();
+        its.execute_and_wait(ping, std::array<std::string_view, 3>{"WAIT", "1", "500"}, 500ms, count, in(10ms), ec);
+        return there.has_heard({"WAIT", "1", "500"});
+    };
+    its.waiting().lacked_replicas = true;
+    for (int i = 0; i < 3; ++i) {
+        EXPECT_TRUE(is_sent());
+    }
+    EXPECT_EQ(time_taken_by(is_sent), 5ms) << "half of the caller's time";
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_EQ(its.last_error(), "all connections are waiting for replicas");
+    its.waiting().lacked_replicas = false;
+    EXPECT_TRUE(is_sent()) << "the server may only be far away";
+
+    its.waiting().lacked_replicas = true;
+    its.drop();
+    changed = counted = ":0\r\n";
+    for (int i = 0; i < 5; ++i) {
+        EXPECT_TRUE(is_sent()) << "those that have ended leave room";
+    }
+}
+
 TEST_F(BorrowerReplicas, are_not_asked_over_the_shared_connection_after_a_stop) {
     std::stop_source stop;
     const auto token = stop.get_token();

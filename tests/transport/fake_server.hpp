@@ -17,6 +17,7 @@
 #include <map>
 #include <memory>
 #include <span>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -28,6 +29,9 @@ namespace distlock::test {
 /// A clock that only moves when somebody waits for the server.
 struct waiting_clock : lease_clock {
     static time_point now() noexcept { return time; }
+    static void sleep_until(time_point wake, const std::stop_token& stop) noexcept {
+        time = stop.stop_requested() ? time : std::max(time, wake);
+    }
     static inline time_point time{std::chrono::hours{1}};
 };
 

@@ -104,14 +104,28 @@ public:
         constexpr int round_trips_to_connect = 6; // with sentinels and TLS
         const auto trip = latest_answer();
         const auto now = Clock::now();
-        auto extra =
-            take_open({}, now + std::min(busy_machine + round_trips_to_connect * trip, (deadline - now) / 2), stop());
+        const auto half_time = now + (deadline - now) / 2;
+        auto extra = take_open({}, std::min(now + busy_machine + round_trips_to_connect * trip, half_time), stop());
+        bool has_room = false; // on the shared connection
+        while (!extra && !stop().stop_requested()) {
+            has_room = here().admit_to_common(second);
+            if (has_room || Clock::now() >= half_time) {
+                break;
+            }
+            const auto pause = (Clock::now() - now) / 4 + std::chrono::milliseconds{1}; // thousands may do the same
+            Clock::sleep_until(std::min(Clock::now() + pause, half_time), stop());
+            extra = take_open({}, std::min(Clock::now() + trip, half_time), stop());
+        }
         if (extra) {
             first->patience = std::min(first->patience, busy_machine + 2 * trip);
             second->patience = first->patience + longest;
         } else if (stop().stop_requested()) { // on the shared connection, WAIT would hold up the caller's own release
             ec = errc::unreachable;
             reason_ = "a stop was requested";
+            return {};
+        } else if (!has_room && waiting().lacked_replicas) { // if they answer, one more WAIT does no harm
+            ec = errc::unreachable;
+            reason_ = "all connections are waiting for replicas";
             return {};
         }
         auto& over = extra ? *extra : common();
@@ -130,6 +144,8 @@ public:
                 extra->drop(conversation<Clock>::any_stream);
             }
             here().give_back(std::move(extra));
+        } else {
+            std::erase(spare_, second); // other threads may still look at it
         }
         return changed;
     }

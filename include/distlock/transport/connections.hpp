@@ -26,6 +26,7 @@ template <threading_clock Clock>
 class connections {
 public:
     using time_point = lease_clock::time_point;
+    using handle = typename conversation<Clock>::handle;
 
     explicit connections(const session& to)
         : common{to}
@@ -72,6 +73,24 @@ public:
         monitor_.notify_all();
     }
 
+    /// Returns false if the shared connection has no room for this command, which blocks it. The server runs such commands one after the other, so
+    /// hundreds of them would hold up all releases and renewals for longer than a lease lasts.
+    bool admit_to_common(const handle& blocking) {
+        constexpr std::chrono::milliseconds longest{1500};
+        common.go_on(); // nobody may be waiting for their replies any more
+        const std::lock_guard guard{monitor_};
+        std::erase_if(blocking_, [](const handle& each) { return each->is_settled() || each.use_count() == 1; });
+        auto together = blocking->blocks_for;
+        for (const auto& each : blocking_) {
+            together += each->blocks_for;
+        }
+        const bool has_room = blocking_.empty() || together <= longest;
+        if (has_room) {
+            blocking_.push_back(blocking);
+        }
+        return has_room;
+    }
+
     /// Closes those that nobody uses. They connect again when they are next needed.
     void close_idle() {
         const std::lock_guard guard{monitor_};
@@ -86,6 +105,7 @@ private:
     const session& to_;
     typename Clock::monitor monitor_;
     std::vector<std::unique_ptr<conversation<Clock>>> idle_;
+    std::vector<handle> blocking_; // see admit_to_common()
     std::size_t made_ = 0;
     std::atomic<std::uint64_t> common_streams_{0}; // at the last call of take()
 };
