@@ -76,7 +76,8 @@ public:
 
     using base::fence; ///< the fencing number, with lock_options::fenced
 
-    using base::adopt;  ///< takes over a lease, given its token; two rounds if it is fenced
+    /// Takes over a lease, given its token: in one round, or two if it is fenced. A watchdog then renews it at once.
+    using base::adopt;
     using base::detach; ///< gives up the lease and returns its token
 
     /// The key on the masters.
