@@ -290,6 +290,46 @@ TEST_F(Conversation, discards_an_unanswered_attempt_and_its_undo_but_no_other_re
     EXPECT_EQ(discarded_of({"DEL", "SET"}), 0U);
 }
 
+// Each one that we close blocks a local port for a minute.
+TEST_F(Conversation, makes_a_hundred_connections_at_once_and_then_one_in_40_ms) {
+    const auto reconnect = [&](int times) {
+        return time_taken_by([&] {
+            for (int i = 0; i < times; ++i) {
+                with->drop(talk::any_stream);
+                open();
+            }
+        });
+    };
+    EXPECT_EQ(reconnect(101), 0ms);
+    EXPECT_EQ(reconnect(10), 400ms);
+    with->drop(talk::any_stream);
+    EXPECT_EQ(time_taken_by([&] { with->ready(in(10ms)); }), 10ms) << "the caller's deadline holds";
+    waiting_clock::time += 1h;
+    EXPECT_EQ(reconnect(102), 40ms);
+}
+
+TEST_F(Conversation, does_not_repeat_all_refused_releases_on_each_new_connection) {
+    const char* answer = "-READONLY You can't write against a read only replica.\r\n";
+    int releases = 0;
+    there.answer = [&](const argv& words) {
+        releases += words[0] == "DEL" ? 1 : 0;
+        return answer;
+    };
+    for (int i = 0; i < 300; ++i) {
+        wait(ask_to_release());
+    }
+    for (int i = 0; i < 50; ++i) {
+        with->drop(talk::any_stream);
+        open();
+    }
+    EXPECT_LT(releases, 2000);
+    answer = ":1\r\n";
+    releases = 0;
+    with->drop(talk::any_stream);
+    EXPECT_TRUE(with->finish(in(1s)));
+    EXPECT_EQ(releases, 300) << "once one is accepted, the others follow";
+}
+
 TEST_F(Conversation, discards_an_unanswered_attempt_when_it_is_destroyed) {
     open();
     there.is_silent = true;

@@ -235,7 +235,11 @@ public:
         texts_under_way_.clear();
         const bool has_unanswered = !asked_.empty();
         auto newer = std::exchange(unsent_, {}); // the releases go in front of these
-        repeat_all_refused();
+        // The next server may accept them. But if it is the same one, each refused call brings a new connection.
+        if (!refused_.empty()) {
+            repeat_one_refused();
+            repeat_some_refused(Clock::now());
+        }
         const bool is_nonsense = ec == errc::protocol; // only the oldest got the invalid reply; the others got none
         while (!asked_.empty()) {
             auto each = asked_.take_first();
