@@ -225,18 +225,27 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         }
         return code;
     }
+    const auto release_and_report = [&] {
+        const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
+        const auto outcome = release(lock);
+        if (!is_overdue) { // otherwise only the supervisor knows whether the command has ended in time
+            report(outcome, lock, chosen);
+        }
+    };
+    if (last == last_word::not_run) {
+        news.valid_until = distlock::lease_clock::time_point::max(); // a message that blocks needs no lock
+        command.tell(news);
+        if (chosen.min_hold > 0ms) { // another machine may be able to run it
+            release_token(redis, chosen, std::string{lock.token()}, 0ms);
+        } else {
+            release_and_report();
+        }
+        return command.wait();
+    }
     const int code = command.wait();
-    if (last == last_word::not_run && chosen.min_hold > 0ms) { // another machine may be able to run it
-        release_token(redis, chosen, std::string{lock.token()}, 0ms);
-        return code;
-    }
-    const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
-    const auto outcome = release(lock);
-    if (!is_overdue) { // otherwise only the supervisor knows whether the command has ended in time
-        report(outcome, lock, chosen);
-    }
+    release_and_report();
     // Only now, because writing to stderr blocks if nobody reads it.
-    if (command.was_killed() && last != last_word::not_run) {
+    if (command.was_killed()) {
         complain(chosen, "the process that watches over the command was killed, so the command is killed too");
     }
     return code;

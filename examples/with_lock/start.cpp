@@ -43,9 +43,9 @@ pid_t start(std::vector<std::string> command, const lock_environment& lock, cons
     sigprocmask(SIG_SETMASK, &blocked, nullptr);
     execvp(arguments[0], arguments.data());
     const int why = errno;
-    std::signal(SIGPIPE, SIG_IGN); // nobody may read stderr any more
+    std::signal(SIGPIPE, SIG_IGN);   // nobody may read stderr any more
+    say(last_word::not_run, socket); // first, because writing to stderr blocks if nobody reads it
     std::cerr << "with_lock: " + command[0] + ": " + std::generic_category().message(why) + '\n';
-    say(last_word::not_run, socket); // after the message: if that blocks, the supervisor still needs news of the lease
     _exit(why == ENOENT ? exit_code::not_found : exit_code::cannot_run);
 }
 

@@ -8,7 +8,7 @@ export DISTLOCK_URL=unix://$folder/socket
 # there <file>: a command has written it.
 there() { [[ -s $folder/$1 ]]; }
 lock_is_free() { [[ $(cli exists job) == 0 ]]; }
-refused_often() { [[ $(cli info errorstats) =~ NOREPLICAS:count=([0-9]+) ]] && ((BASH_REMATCH[1] > 5)); }
+refused_often() { [[ $(cli info errorstats) =~ _${1:-NOREPLICAS}:count=([0-9]+) ]] && ((BASH_REMATCH[1] > 5)); }
 
 # start <argument>...: with_lock in the background, $pid.
 start() {
@@ -573,7 +573,14 @@ full_stderr)
         eventually gone "$(<"$folder/child")"
         kill -KILL "$pid" "$(<"$folder/supervisor")" 2>"$folder/kill" || true
     done
-    # Nor is the lock renewed after that.
+    # The lock is released if the command cannot be started, although the message about that is not written yet.
+    cli flushall >"$folder/del"
+    start --ttl 1h job -- "$folder/no-such-command" 8<&-
+    has_been_granted() { [[ $(cli keys '*fence*') != '' ]]; }
+    eventually has_been_granted
+    eventually lock_is_free
+    kill -KILL "$pid"
+    # Nor is the lock renewed after the command was ended.
     start --ttl 4s job -- sh -c "echo \$PPID >'$folder/supervisor'; echo \$\$ >'$folder/command'; exec sleep 100" 8<&-
     eventually there command
     kill -STOP "$server"
@@ -626,16 +633,13 @@ blip)
     ends 'a command whose release got TERM' 0
     lock_is_free || fail 'the lock is still taken after TERM'
 
-    # Nor does --min-hold count then for a command that could not be started. Its message holds it up until the server refuses.
-    block_stderr
-    start --min-hold 1h --ttl 1h job -- "$folder/no-such-command"
-    is_taken() { ! lock_is_free; }
-    eventually is_taken
+    # Nor does --min-hold count then for a command that could not be started. Its release needs PEXPIRE, and the grant does not.
     cli config resetstat >"$folder/reset"
-    cli config set min-replicas-to-write 1 >"$folder/set"
-    head -c 4096 <&8 >"$folder/read"
-    eventually refused_often
-    cli config set min-replicas-to-write 0 >"$folder/set"
+    cli acl setuser default -pexpire >"$folder/set"
+    start -n --min-hold 1h --ttl 1h job -- "$folder/no-such-command"
+    eventually refused_often ERR
+    lock_is_free && fail 'the lock was not granted'
+    cli acl setuser default +pexpire >"$folder/set"
     eventually gone "$pid"
     lock_is_free || fail 'the lock is still taken after a command that was not found'
     ;;
