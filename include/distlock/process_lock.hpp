@@ -33,7 +33,7 @@ namespace distlock {
 struct pass_options {
     /// After the threads of this process have kept the lock busy for this long, they leave it free for a tenth of
     /// that time (50 ms at most), so that other processes can get it. Zero: the process gets the lock for one thread at a time, as
-    /// often as every other waiter. At most a day.
+    /// often as every other waiter in line, and leaves no gap for those that poll. At most a day.
     std::chrono::milliseconds longest_run{50};
     /// How many times in a row the threads may pass a lease on before it is released. No limit by default.
     std::uint32_t pass_limit = std::numeric_limits<std::uint32_t>::max();
