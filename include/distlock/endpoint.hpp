@@ -43,6 +43,8 @@ struct endpoint {
 
 namespace detail {
 
+inline constexpr auto complaint_about_password = "write a / in the password as %2F, and a ? as %3F";
+
 [[noreturn]] inline void refuse_url(const char* why) {
     // The URL itself may hold a password, so it is not shown.
     throw std::system_error{errc::invalid_argument, std::string{"connection URL: "} + why};
@@ -130,8 +132,8 @@ inline endpoint parse_url(std::string_view url) {
             detail::refuse_url("it names several hosts, and only one is possible here");
         }
         if (const auto port = authority.rfind(':'); port != authority.npos && !authority.ends_with(']')) {
-            const auto* const bad_port = has_late_login ? "write a / in the password as %2F, and a ? as %3F"
-                                                        : "the port is not a number from 1 to 65535";
+            const auto* const bad_port =
+                has_late_login ? detail::complaint_about_password : "the port is not a number from 1 to 65535";
             out.port = detail::url_number<std::uint16_t>(authority.substr(port + 1), 65535, bad_port);
             if (out.port == 0) {
                 detail::refuse_url(bad_port);

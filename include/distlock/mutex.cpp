@@ -320,7 +320,18 @@ std::shared_ptr<shared_server> open_sentinels(std::string url, const hiredis_opt
     return over(std::move(found));
 }
 
+/// A ? in a password would turn the rest of it into parameters, and errors show those.
+void check_password(const several_hosts& url) {
+    const auto is_login = [](const std::string& host) {
+        return host.find(':', host.rfind(']') + 1) != host.npos && !detail::ends_with_port(host);
+    };
+    if (url.path.find('@') != std::string::npos && std::ranges::any_of(url.hosts, is_login)) {
+        detail::refuse_url(detail::complaint_about_password);
+    }
+}
+
 std::shared_ptr<shared_server> open(std::string url) {
+    check_password(several_hosts{url});
     const auto options = options_in(url);
     const auto colon = url.find("://");
     const auto plus = std::min(url.find('+'), colon);

@@ -76,6 +76,24 @@ TEST(MutexUrls, parameters_are_not_taken_for_the_name_of_the_master) {
     }
 }
 
+TEST(MutexUrls, a_password_with_a_question_mark_is_not_shown) {
+    for (const auto* const url :
+         {"rediss://:a?ca_file=secret@127.0.0.1:1", "rediss+cluster://me:a?key_file=secret@127.0.0.1:1",
+          "rediss+sentinel://me:?ca_file=secret@127.0.0.1:1/m"}) {
+        try {
+            const server redis{url};
+            ADD_FAILURE() << "accepted " << url;
+        } catch (const std::system_error& error) {
+            const std::string text = error.what();
+            EXPECT_EQ(text.find("secret"), std::string::npos) << text;
+            EXPECT_NE(text.find("%3F"), std::string::npos) << text;
+        }
+    }
+    for (const std::string where : {"127.0.0.1:1", "[::1]", ":p@[::1]", "127.0.0.1:1/2"}) {
+        EXPECT_NO_THROW(server{"rediss://" + where + "?server_name=a@b"}) << where;
+    }
+}
+
 TEST(MutexUrls, connections_can_be_limited) {
     const redis_server there;
     auto asked = there.connect_admin();
