@@ -8,6 +8,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <cstddef>
@@ -151,6 +152,22 @@ TEST_F(ProcessLock, leaves_the_lock_to_other_processes_for_a_while_when_its_run_
     next.join();
     EXPECT_EQ(lock.acquired, 2);
     EXPECT_GE(lock.asked_at - left_at, run / 10);
+}
+
+TEST_F(ProcessLock, a_round_trip_does_not_count_as_a_pause_for_others) {
+    constexpr auto run = 50ms;
+    shared_lock_type sharing{lock, {.longest_run = run}};
+    lock.meanwhile = [&] { lease_clock::sleep_until(lease_clock::now() + run / 5); };
+    lease_clock::duration longest_pause{0};
+    sharing.lock();
+    for (int i = 0; i < 7; ++i) {
+        const auto left_at = lease_clock::now();
+        sharing.unlock();
+        sharing.lock();
+        longest_pause = std::max(longest_pause, lock.asked_at - left_at);
+    }
+    sharing.unlock();
+    EXPECT_GE(longest_pause, run / 10);
 }
 
 TEST_F(ProcessLock, does_not_pass_on_what_has_less_than_half_left) {

@@ -288,8 +288,8 @@ private:
         }
         passes_ = 0;
         need_ = options_.need > options_.need.zero() ? duration{options_.need} : lock_.remaining() / 2;
-        if (const auto now = Clock::now(); now - left_at_ >= time_for_others()) {
-            run_began_ = now;
+        if (asked - left_at_ >= time_for_others()) { // the server sees the same gap, however far away it is
+            run_began_ = Clock::now();
         }
         return true;
     }
