@@ -300,12 +300,12 @@ TEST_F(Conversation, makes_a_hundred_connections_at_once_and_then_one_in_40_ms) 
             }
         });
     };
-    EXPECT_EQ(reconnect(101), 0ms);
+    EXPECT_EQ(reconnect(100), 0ms);
     EXPECT_EQ(reconnect(10), 400ms);
     with->drop(talk::any_stream);
     EXPECT_EQ(time_taken_by([&] { with->ready(in(10ms)); }), 10ms) << "the caller's deadline holds";
     waiting_clock::time += 1h;
-    EXPECT_EQ(reconnect(102), 40ms);
+    EXPECT_EQ(reconnect(101), 40ms);
 }
 
 TEST_F(Conversation, does_not_repeat_all_refused_releases_on_each_new_connection) {

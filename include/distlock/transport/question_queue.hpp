@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/rate_limit.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/command.hpp"
@@ -318,11 +319,10 @@ private:
         }
     }
 
-    /// An outage can leave thousands, so they take turns until the server accepts one: one in 3 ms on average, and a thousand at once after a rest.
+    /// An outage can leave thousands, so they take turns until the server accepts one.
     void repeat_some_refused(time_point now) noexcept {
-        constexpr std::chrono::milliseconds each{3};
-        repeated_until_ = std::max(repeated_until_, now - 1000 * each);
-        for (; !refused_.empty() && repeated_until_ + each <= now; repeated_until_ += each) {
+        while (!refused_.empty() && repetitions_.next() <= now) {
+            repetitions_.note_event(now);
             repeat_one_refused();
         }
     }
@@ -463,8 +463,8 @@ private:
     std::size_t gone_ = 0;
     time_point moved_at_{};
     time_point refused_at_{};
-    time_point repeated_until_{}; // see repeat_some_refused()
-    time_point hurried_at_{};     // see note_write()
+    rate_limit repetitions_{std::chrono::milliseconds{3}, 1000}; // see repeat_some_refused()
+    time_point hurried_at_{};                                    // see note_write()
 };
 
 } // namespace distlock::detail
