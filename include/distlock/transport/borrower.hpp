@@ -99,34 +99,13 @@ public:
         const auto first = write(change, command_timeout());
         const auto second = write(blocking, command_timeout() + longest);
         second->blocks_for = longest;
-        // The lock is taken meanwhile, and the server has just answered. So an extra connection gets less time than usual.
-        constexpr std::chrono::milliseconds busy_machine{400};
-        constexpr int round_trips_to_connect = 6; // with sentinels and TLS
-        const auto trip = latest_answer();
-        const auto now = Clock::now();
-        const auto half_time = now + (deadline - now) / 2;
-        auto extra = take_open({}, std::min(now + busy_machine + round_trips_to_connect * trip, half_time), stop());
-        bool has_room = false; // on the shared connection
-        while (!extra && !stop().stop_requested()) {
-            has_room = here().admit_to_common(second);
-            if (has_room || Clock::now() >= half_time) {
-                break;
-            }
-            const auto pause = (Clock::now() - now) / 4 + std::chrono::milliseconds{1}; // thousands may do the same
-            Clock::sleep_until(std::min(Clock::now() + pause, half_time), stop());
-            extra = take_open({}, std::min(Clock::now() + trip, half_time), stop());
+        auto extra = find_room(second, deadline, ec);
+        if (ec) {
+            return {};
         }
         if (extra) {
-            first->patience = std::min(first->patience, busy_machine + 2 * trip);
+            first->patience = std::min(first->patience, busy_machine + 2 * latest_answer());
             second->patience = first->patience + longest;
-        } else if (stop().stop_requested()) { // on the shared connection, WAIT would hold up the caller's own release
-            ec = errc::unreachable;
-            reason_ = "a stop was requested";
-            return {};
-        } else if (!has_room && waiting().lacked_replicas) { // if they answer, one more WAIT does no harm
-            ec = errc::unreachable;
-            reason_ = "all connections are waiting for replicas";
-            return {};
         }
         auto& over = extra ? *extra : common();
         over.ask(first, deadline);
@@ -378,8 +357,40 @@ public:
     bool is_open() { return common().is_open(); }
 
 private:
+    // Before a WAIT the lock is taken, and the server has just answered. So an extra connection only gets this long and a few round trips.
+    static constexpr std::chrono::milliseconds busy_machine{400};
+
     lease_clock::duration command_timeout() const noexcept { return of_->to.options().command_timeout; }
     lease_clock::duration latest_answer() { return std::max(waiting().latest_answer.load(), expected_answer_); }
+
+    /// Returns an extra connection for a WAIT, or nullptr if it is to go over the shared one. Sets `ec` if it cannot be sent at all.
+    std::unique_ptr<conversation<Clock>> find_room(const handle& blocking, time_point deadline, std::error_code& ec) {
+        constexpr int round_trips_to_connect = 6; // with sentinels and TLS
+        const auto trip = latest_answer();
+        const auto now = Clock::now();
+        const auto half_time = now + (deadline - now) / 2;
+        auto extra = take_open({}, std::min(now + busy_machine + round_trips_to_connect * trip, half_time), stop());
+        bool is_admitted = false;
+        while (!extra && !stop().stop_requested()) {
+            is_admitted = here().admit_to_common(blocking);
+            if (is_admitted || Clock::now() >= half_time) {
+                break;
+            }
+            const auto pause = (Clock::now() - now) / 4 + std::chrono::milliseconds{1}; // thousands may do the same
+            Clock::sleep_until(std::min(Clock::now() + pause, half_time), stop());
+            extra = take_open({}, std::min(Clock::now() + trip, half_time), stop());
+        }
+        ec.clear();
+        if (!extra &&
+            stop().stop_requested()) { // on the shared connection, WAIT would hold up the caller's own release
+            ec = errc::unreachable;
+            reason_ = "a stop was requested";
+        } else if (!extra && !is_admitted && waiting().lacked_replicas) { // if they answer, one more WAIT does no harm
+            ec = errc::unreachable;
+            reason_ = "all connections are waiting for replicas";
+        }
+        return extra;
+    }
 
     /// The connections of this process. A forked child first forgets what belongs to its parent.
     connections<Clock>& here() {
