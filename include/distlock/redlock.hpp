@@ -76,8 +76,7 @@ public:
 
     using base::fence; ///< the fencing number, with lock_options::fenced
 
-    /// Takes over a lease, given its token: in one round, or two if it is fenced. A watchdog then renews it at once.
-    using base::adopt;
+    using base::adopt;  ///< takes over a lease, given its token, and extends it; a third round if it is fenced
     using base::detach; ///< gives up the lease and returns its token
 
     /// The key on the masters.

@@ -495,12 +495,11 @@ TEST(RedlockExtend, case_58_has_a_master_join_in_that_restarted_empty) {
     servers.expect_free("r");
 }
 
-// It may be passed on again before a third of its ttl is over.
-TEST(RedlockAdoption, is_followed_by_a_renewal_that_has_an_empty_master_join_in) {
+// It may be passed on again before anybody renews it.
+TEST(RedlockAdoption, has_an_empty_master_join_in) {
     fleet servers{3};
     masters_of masters{servers.urls(), patient_quorum};
-    watchdog dog{masters};
-    redlock lock{masters, "r", {.ttl = 1h, .watchdog = &dog}};
+    redlock lock{masters, "r", {.ttl = 1h}};
     lock.lock();
     const std::string token{lock.token()};
     ASSERT_TRUE(eventually([&] { return lock.extend() && servers.holding("r", token) == 3; }));

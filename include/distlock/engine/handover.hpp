@@ -11,6 +11,7 @@
 #include "distlock/protocol/verdict.hpp"
 #include "distlock/reply.hpp"
 
+#include <algorithm>
 #include <string>
 #include <system_error>
 #include <utility>
@@ -123,6 +124,9 @@ private:
             lease_.pay_debts(lease_.io_deadline()); // also what our own last lease has left
             return false;
         }
+        if constexpr (exchange<Conn>::asks_several) {
+            restore_on_all_masters(validity(sent, lease_.options().ttl));
+        }
         if (Clock::now() >= validity(sent, lease_.options().ttl)) {
             lease_.fail(errc::lease_too_short, complaint_about_late_grant, ec);
             return false;
@@ -133,6 +137,16 @@ private:
         }
         lease_.begin_adopted({sent, adopted.fence}, Clock::now(), adopted.remaining);
         return true;
+    }
+
+    /// Only an extension brings the lease back to a master that has lost it, and the lease may be passed on again before a renewal is due.
+    /// It never shortens a key, so the adoption counts whatever becomes of it.
+    void restore_on_all_masters(lease_clock::time_point valid_until) {
+        protocol::command extension;
+        lease_.protocol().extend(extension, lease_.key(), token_, lease_.options().ttl);
+        std::error_code ignored;
+        const auto now = Clock::now();
+        server_.call(extension, std::min(lease_.io_deadline(), now + (valid_until - now) / 2), ignored);
     }
 
     lease_type& lease_;

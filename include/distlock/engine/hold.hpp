@@ -49,7 +49,7 @@ public:
         granted_at_ = now;
         valid_until_ = validity(sent, ttl);
         shortest_pending_ = milliseconds::max();
-        script_pending_ = is_renewal_due_ = false;
+        script_pending_ = false;
         longest_ttl_ = ttl;
         is_unanswered_ = false;
         loss_ = loss_reason::none;
@@ -63,12 +63,6 @@ public:
         grant(sent, now, ttl);
         longest_ttl_ = std::max(ttl, std::min(remaining, detail::longest_ttl)); // so that no time point overflows
     }
-
-    /// Makes a renewal due at once, until an extension is confirmed.
-    /// @{
-    void ask_for_renewal() noexcept { is_renewal_due_ = true; }
-    bool is_renewal_due() const noexcept { return is_renewal_due_; }
-    /// @}
 
     /// Called before an extension to `ttl` is sent at `sent`. Until its result is known, the lease counts as valid only for as long as
     /// both the old and the new ttl allow. Returns the old valid_until(), for extension_failed().
@@ -87,7 +81,6 @@ public:
         }
         valid_until_ = validity(sent, std::min(ttl, shortest_pending_));
         is_unanswered_ = false;
-        is_renewal_due_ = false;
     }
 
     /// There was no reply to the extension to `ttl` that was sent at `sent`. The server may apply it now or at any later time, so from
@@ -171,7 +164,6 @@ private:
     std::uint64_t pending_on_ = 0; // the stream of all unanswered extensions; 0 if it is unknown, or there are several
     milliseconds longest_ttl_{0};
     bool script_pending_ = false;
-    bool is_renewal_due_ = false;
     // Atomic, because the owner may read them while a watchdog renews the lease, or while the owner's event loop releases it.
     std::atomic<bool> active_{false};
     std::atomic<time_point> valid_until_{time_point{}};

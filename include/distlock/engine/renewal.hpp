@@ -61,9 +61,6 @@ public:
     void begin() noexcept {
         ends_ = deadline_after(hold_.granted_at(), options_.max_hold).value_or(time_point::max());
         next_ = hold_.valid_until() + drift_allowance(options_.ttl) - lease_clock::duration{options_.ttl} * 2 / 3;
-        if (hold_.is_renewal_due()) {
-            next_ = hold_.granted_at();
-        }
         loss_ = loss_reason::none;
         renewed_ = is_hurried_ = false;
         // An extend() that has failed, or has not left the danger zone, earns no new warning: the callback might answer each with another.
