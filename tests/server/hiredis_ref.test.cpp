@@ -146,6 +146,23 @@ TEST_F(HiredisRef, LockDoesNotWaitForABrokenContext) {
     EXPECT_NE(lock.last_error().find("was closed"), std::string::npos) << lock.last_error();
 }
 
+TEST_F(HiredisRef, BrokenContextIsUnreachableAlthoughAReleaseIsOwed) {
+    const auto ours = open();
+    hiredis_ref redis{ours.get()};
+    redis_lock lock{redis, "k", {.ttl = 1h}};
+    lock.lock();
+    redis.drop();
+    lock.unlock();
+    std::error_code ec;
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::unreachable);
+    lock.lock(ec);
+    EXPECT_EQ(ec, errc::unreachable);
+    ASSERT_EQ(redisReconnect(ours.get()), REDIS_OK);
+    redis.reset(ours.get());
+    EXPECT_TRUE(lock.try_lock());
+}
+
 TEST_F(HiredisRef, BrokenContextIsUnreachableAndSaysWhy) {
     const context broken{redisConnectUnix("/nowhere/redis.sock"), &redisFree};
     hiredis_ref conn{broken.get()};
