@@ -883,7 +883,8 @@ TEST_F(Acquire, the_policy_gets_the_holders_remaining_time_with_a_margin_if_ther
         return 10ms;
     };
     plain_lock<scripted_connection, decltype(policy)> lock{redis, "k", {.ttl = 10s}, policy};
-    for (const auto& holder : {held_for(700), held_for(-1), reply::array({reply::nil(), reply::integer(-2)})}) {
+    for (const auto& holder : {held_for(700), held_for(-1), reply::array({reply::nil(), reply::integer(-2)}),
+                               held_for(std::chrono::milliseconds::max().count())}) {
         redis.expect(set(any())).answers(reply::nil());
         redis.expect(ask()).answers(holder);
         redis.expect(set(capture(token)));
@@ -891,7 +892,7 @@ TEST_F(Acquire, the_policy_gets_the_holders_remaining_time_with_a_margin_if_ther
         expect_release(token);
         lock.unlock();
     }
-    EXPECT_EQ(told, (times{702ms, std::nullopt, std::nullopt}));
+    EXPECT_EQ(told, (times{702ms, std::nullopt, std::nullopt, std::nullopt}));
 }
 
 // ---- releases that are still due
