@@ -41,13 +41,23 @@ TEST_F(ReplicaCount, is_asked_for_together_with_an_extension) {
 }
 
 TEST_F(ReplicaCount, that_is_too_small_gives_the_lock_back) {
-    for (const auto& answer : {reply::nil(), reply::integer(0)}) {
+    for (const auto& answer : {reply::status("OK"), reply::integer(0)}) {
         expect_grant_and_wait().answers(answer);
         redis.expect(del(same_as(token))).answers(yes());
         EXPECT_FALSE(lock.try_lock(ec));
         EXPECT_EQ(ec, errc::not_replicated);
         EXPECT_EQ(lock.last_error(), "\"k\" at script: 0 of 1 replicas have the lock");
     }
+}
+
+TEST_F(ReplicaCount, is_not_blamed_if_the_key_is_gone) {
+    redis.expect(set(capture(token)));
+    redis.expect(extension()).answers(gone());
+    redis.expect(wait()).answers(reply::integer(1));
+    redis.expect(del(same_as(token))).answers(gone());
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::not_replicated);
+    EXPECT_EQ(lock.last_error(), "\"k\" at script: the key was gone before the replicas were asked");
 }
 
 TEST_F(ReplicaCount, after_one_that_was_too_small_a_brief_lease_is_confirmed_before_the_whole_one) {
@@ -155,6 +165,14 @@ TEST_F(ReplicaCountAside, follows_an_extension_of_the_grant_and_gets_its_time_af
     conn.expect(wait()).answers(reply::integer(1));
     EXPECT_TRUE(aside.try_lock_for(1ms, ec));
     EXPECT_EQ(conn.time_left, 480ms);
+    conn.expect(del(same_as(token))).answers(yes());
+}
+
+TEST_F(ReplicaCountAside, is_not_waited_for_beyond_the_ttl) {
+    expect_grant_and_extension().answers(yes());
+    conn.expect(wait()).answers(reply::integer(1));
+    EXPECT_TRUE(aside.try_lock_for(1h, ec));
+    EXPECT_EQ(conn.time_left, 10s);
     conn.expect(del(same_as(token))).answers(yes());
 }
 

@@ -592,6 +592,19 @@ TEST_F(BorrowerReplicas, that_are_missing_are_waited_for_by_only_a_few_on_the_sh
     }
 }
 
+TEST_F(BorrowerReplicas, are_asked_over_the_shared_connection_in_the_order_of_arrival) {
+    transport its{std::make_shared<server_access<one_thread_clock>>(access->to.with(1))};
+    const auto ask = [&] {
+        its.execute_and_wait(ping, std::array<std::string_view, 3>{"WAIT", "1", "500"}, 500ms, count, in(2s), ec);
+    };
+    {
+        const crowds<one_thread_clock>::place in_front{its.waiting(), {}, in(0s), in(1h)};
+        EXPECT_EQ(time_taken_by(ask), 1s) << "half of the caller's time";
+    }
+    EXPECT_EQ(time_taken_by(ask), 0s);
+    EXPECT_FALSE(ec);
+}
+
 TEST_F(BorrowerReplicas, are_not_asked_over_the_shared_connection_after_a_stop) {
     std::stop_source stop;
     const auto token = stop.get_token();

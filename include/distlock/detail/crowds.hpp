@@ -17,7 +17,7 @@
 namespace distlock::detail {
 
 /// The threads of one process that wait for locks at a server. Of those that wait for the same key, only one asks the server. When it
-/// leaves, next_waiter() chooses who takes over.
+/// leaves, next_waiter() chooses who takes over. Threads that need a connection for WAIT line up here too, under the empty key.
 template <threading_clock Clock>
 class crowds {
 public:

@@ -58,9 +58,10 @@ public:
             protocol::command question;
             question.add("WAIT").add(options_.replicas).add(options_.replica_timeout.count());
             const auto enough = Clock::now() + shortest_exchange + round_trips * server_.latest_answer() + longest();
+            const auto useful = std::min(deadline, Clock::now() + options_.ttl); // then the key is gone
             reply answer;
             const auto changed =
-                server_.execute_and_wait(change, question, longest(), answer, std::max(deadline, enough), ec);
+                server_.execute_and_wait(change, question, longest(), answer, std::max(useful, enough), ec);
             if (!ec && answer.is_integer()) {
                 server_.note_lack_of_replicas(count(answer) < options_.replicas);
             }

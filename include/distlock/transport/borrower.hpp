@@ -371,14 +371,19 @@ private:
         const auto half_time = now + (deadline - now) / 2;
         auto extra = take_open({}, std::min(now + busy_machine + round_trips_to_connect * trip, half_time), stop());
         bool is_admitted = false;
-        while (!extra && !stop().stop_requested()) {
-            is_admitted = here().admit_to_common(blocking);
-            if (is_admitted || Clock::now() >= half_time) {
-                break;
+        if (!extra) {
+            typename crowds<Clock>::place in_line{waiting(), {}, now, half_time}; // no lock has the empty key
+            const bool has_turn = in_line.wait(half_time, stop());
+            // Nobody may be left to read the replies that make room, so the first in line has to look.
+            for (const auto since = Clock::now(); has_turn && !extra && !stop().stop_requested();) {
+                is_admitted = here().admit_to_common(blocking);
+                if (is_admitted || Clock::now() >= half_time) {
+                    break;
+                }
+                const auto pause = (Clock::now() - since) / 4 + std::chrono::milliseconds{1};
+                Clock::sleep_until(std::min(Clock::now() + pause, half_time), stop());
+                extra = take_open({}, std::min(Clock::now() + trip, half_time), stop());
             }
-            const auto pause = (Clock::now() - now) / 4 + std::chrono::milliseconds{1}; // thousands may do the same
-            Clock::sleep_until(std::min(Clock::now() + pause, half_time), stop());
-            extra = take_open({}, std::min(Clock::now() + trip, half_time), stop());
         }
         ec.clear();
         if (!extra &&
