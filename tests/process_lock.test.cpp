@@ -190,6 +190,17 @@ TEST_F(ProcessLock, acquires_each_time_if_no_lease_has_as_much_as_it_needs) {
     }
 }
 
+TEST_F(ProcessLock, an_owner_that_is_stopped_before_it_locks_again_after_a_loss_lets_the_others_in) {
+    it.lock();
+    lock.left = 0s;
+    std::stop_source stop;
+    stop.request_stop();
+    std::error_code ec;
+    it.lock(stop.get_token(), ec);
+    EXPECT_EQ(ec, errc::cancelled);
+    std::jthread{[&] { EXPECT_TRUE((std::unique_lock{it, std::try_to_lock})); }}.join();
+}
+
 TEST_F(ProcessLock, a_lost_lease_is_not_entered_by_the_next_thread) {
     it.lock();
     auto next = visitor(1);

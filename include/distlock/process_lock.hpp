@@ -112,6 +112,7 @@ public:
     /// Waits for the other threads first, and then acquires the lock as Lock does, in the time that is left.
     /// try_lock() does not wait: it returns false if another thread has the lock or is asking for it. It only reports an outage
     /// once that thread has had no answer for a second, or if calls have been failing until less than a second ago. Fails with std::errc::resource_deadlock_would_occur if the calling thread already owns the lock.
+    /// After a loss the owner may lock again. If it does not get the lock then, the other threads may have it, as after unlock().
     /// @{
     using base::lock;
     using base::try_lock;
@@ -221,7 +222,7 @@ private:
         } else if (owns_lock()) {
             ec = std::make_error_code(std::errc::resource_deadlock_would_occur);
             complaint = "this thread already owns the lock";
-        } else if (!stop.stop_requested() && (turn_.is_mine() || turn_.take(limit, stop))) {
+        } else if (turn_.is_mine() || (!stop.stop_requested() && turn_.take(limit, stop))) {
             bool acquired = false;
             const detail::scope_exit unless_acquired{[&] {
                 if (!acquired) {
