@@ -580,6 +580,27 @@ TEST_F(RedlockAtADistance, a_watchdog_connects_to_a_master_again_before_the_rene
     EXPECT_TRUE(eventually([&] { return admin.info("connected_clients") == "2"; }));
 }
 
+TEST_F(RedlockAtADistance, a_watchdog_repeats_an_undo_that_one_master_has_missed) {
+    for (const std::size_t busy : {0U, 1U}) {
+        servers[busy].connect_admin().command({"SET", "r", "another owner"});
+    }
+    masters_of masters{urls(), patient_quorum};
+    redlock first{masters, "first"};
+    ASSERT_TRUE(eventually([&] { // until the far master is connected, and knows the script
+        const std::lock_guard guard{first};
+        return servers.holding("first", std::string{first.token()}) == 3;
+    }));
+    servers.expect_free("first");
+    watchdog dog{masters};
+    redlock lock{masters, "r", {.ttl = 1h, .watchdog = &dog}};
+    far.set_mode(fault_proxy::mode::refuse);
+    far.on(at_command::release(), fault::lose_request());
+    EXPECT_FALSE(lock.try_lock());
+    ASSERT_TRUE(eventually([&] { return servers.at(2).exists("r"); }));
+    far.set_mode(fault_proxy::mode::pass);
+    EXPECT_TRUE(eventually([&] { return !servers.at(2).exists("r"); }));
+}
+
 TEST_F(RedlockAtADistance, nothing_stays_at_a_late_master_however_long_the_lock_was_held) {
     masters_of masters{urls(), patient_quorum};
     redlock lock{masters, "r", {.ttl = 1min}};
