@@ -781,6 +781,22 @@ TEST_F(asio_test, TheContextMayOutliveALockThatIsInUse) {
     expect_no_keys();
 }
 
+// A server drops the commands behind a WAIT if their connection is closed.
+TEST_F(asio_test, TheEndOfAContextWaitsForReleasesBehindAWait) {
+    auto own = std::make_unique<asio::io_context>();
+    {
+        asio_pool over{*own, server().url_unix(), {.connections = 1}};
+        asio_lock lock{over, "k", {.ttl = 1h, .replicas = 1, .replica_timeout = 600ms}}; // there is none
+        lock.async_lock(callback{[](std::error_code) {}});
+        ASSERT_TRUE(test::eventually([&] {
+            own->poll();
+            return text({"INFO", "clients"}).find("blocked_clients:1") != std::string::npos;
+        }));
+    }
+    own.reset();
+    expect_no_keys();
+}
+
 TEST_F(asio_test, CopiesACallbackThatIsToBeUsedAgain) {
     int calls = 0;
     asio_lock lock{redis, "k"};

@@ -47,6 +47,12 @@ public:
         }
     }
 
+    /// Gives the jobs this much more time when the context is destroyed, unless they have been given more already.
+    void prolong_farewell(lease_clock::duration by) {
+        const std::lock_guard guard{mutex_};
+        farewell_ = std::max(farewell_.load(), longest_farewell + by);
+    }
+
     /// True in a forked child, where none of the fibers continues.
     bool is_parents() const noexcept { return !process_.is_current(); }
     /// True if the context is being destroyed, so that no thread runs it any more.
@@ -94,7 +100,10 @@ private:
     private:
         void shutdown() override {
             const auto all = present();
-            const auto limit = lease_clock::now() + longest_farewell;
+            auto limit = lease_clock::now();
+            for (const auto now = limit; const auto& each : all) {
+                limit = std::max(limit, now + each->farewell_.load());
+            }
             for (const auto& each : all) {
                 each->finish(limit);
             }
@@ -282,6 +291,7 @@ private:
     // At the end of the context: those that may have a job. Each lock's destructor looks at them.
     std::vector<fiber*> working_;
     std::stop_source end_;
+    std::atomic<lease_clock::duration> farewell_{longest_farewell};
     lease_clock::time_point farewell_ends_{};
     lease_clock::duration skipped_{0};
     bool is_alone_ = false;

@@ -8,6 +8,7 @@
 #include "distlock/asio/turns.hpp"
 #include "distlock/asio/waiting_room.hpp"
 #include "distlock/clock.hpp"
+#include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/message.hpp"
 #include "distlock/engine/wait_limit.hpp"
@@ -64,14 +65,19 @@ struct asio_state {
 
     /// `options` are the last argument of the lock's constructor, after `what`.
     template <class... What>
-    asio_state(std::shared_ptr<server_type> over, bool is_for_several, lock_options options, What... what)
+    asio_state(std::shared_ptr<server_type> over, bool is_for_several, const lock_options& options, What... what)
         : server{std::move(over)}
         , is_shared{is_for_several}
         , gives_up_after{options.give_up_after}
         , asks_for{kind_of(options, (std::is_same_v<What, std::vector<std::string>> || ...))}
         , keys{(text_of(what) + ...) + (options.fenced ? " and their counters" : "")}
-        , lock{server->conn, std::move(what)..., std::move(options)} {
+        , lock{server->conn, std::move(what)..., options} {
         asks_for += lock.key();
+        if (options.replicas > 0) { // the server drops the releases behind a WAIT if their connection is closed
+            constexpr std::chrono::seconds longest{5};
+            server->on->prolong_farewell(
+                std::clamp<lease_clock::duration>(options.replica_timeout + late_time_out, longest_blocking, longest));
+        }
     }
 
     /// Only locks of one kind wait behind each other, because the others may get a lock that these cannot: a ttl can be shorter than the way to the

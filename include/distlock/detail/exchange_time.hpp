@@ -15,6 +15,8 @@ inline constexpr lease_clock::duration longest_farewell = std::chrono::milliseco
 /// How much later than requested a server may end a blocking command: an idle server checks its time-outs ten times a
 /// second.
 inline constexpr lease_clock::duration late_time_out = std::chrono::milliseconds{250};
+/// For how long several WAITs together may hold up a shared connection.
+inline constexpr lease_clock::duration longest_blocking = std::chrono::milliseconds{1500};
 
 /// Returns `deadline + extra`, or the end of the clock if that is earlier.
 constexpr lease_clock::time_point postponed(lease_clock::time_point deadline, lease_clock::duration extra) noexcept {

@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/crowds.hpp"
+#include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/per_process.hpp"
 #include "distlock/transport/conversation.hpp"
 #include "distlock/transport/session.hpp"
@@ -76,7 +77,6 @@ public:
     /// Returns false if the shared connection has no room for this command, which blocks it. The server runs such commands one after the other, so
     /// hundreds of them would hold up all releases and renewals for longer than a lease lasts.
     bool admit_to_common(const handle& blocking) {
-        constexpr std::chrono::milliseconds longest{1500};
         common.go_on(); // nobody may be waiting for their replies any more
         const std::lock_guard guard{monitor_};
         std::erase_if(blocking_, [](const handle& each) { return each->is_settled() || each.use_count() == 1; });
@@ -84,7 +84,7 @@ public:
         for (const auto& each : blocking_) {
             together += each->blocks_for;
         }
-        const bool has_room = blocking_.empty() || together <= longest;
+        const bool has_room = blocking_.empty() || together <= longest_blocking;
         if (has_room) {
             blocking_.push_back(blocking);
         }
