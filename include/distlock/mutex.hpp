@@ -83,6 +83,9 @@ public:
     ///
     /// No I/O: it connects at the first lock(). Throws errc::invalid_argument for any other URL.
     explicit server(const std::string& url) {
+        if (url.find('\0') != std::string::npos) { // the rest would be dropped, and it may name the database
+            throw std::system_error{errc::invalid_argument, "connection URL: write a zero octet as %00"};
+        }
         distlock_failure why;
         made_ = checked(distlock_open(url.c_str(), &why), why);
     }

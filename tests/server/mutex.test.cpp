@@ -94,6 +94,10 @@ TEST(MutexUrls, a_password_with_a_question_mark_is_not_shown) {
     }
 }
 
+TEST(MutexUrls, are_not_cut_at_a_zero_octet) {
+    EXPECT_THROW(server{std::string{"redis://127.0.0.1:1"} + '\0' + "/3"}, std::system_error);
+}
+
 TEST(MutexUrls, connections_can_be_limited) {
     const redis_server there;
     auto asked = there.connect_admin();
