@@ -48,9 +48,10 @@ public:
     }
 
     /// Gives the jobs this much more time when the context is destroyed, unless they have been given more already.
-    void prolong_farewell(lease_clock::duration by) {
-        const std::lock_guard guard{mutex_};
-        farewell_ = std::max(farewell_.load(), longest_farewell + by);
+    void prolong_farewell(lease_clock::duration by) noexcept {
+        auto known = farewell_.load(); // no mutex, because a forked child may get here
+        while (!farewell_.compare_exchange_weak(known, std::max(known, longest_farewell + by))) {
+        }
     }
 
     /// True in a forked child, where none of the fibers continues.
