@@ -386,15 +386,17 @@ private:
             }
         }
         ec.clear();
-        if (!extra &&
-            stop().stop_requested()) { // on the shared connection, WAIT would hold up the caller's own release
+        if (extra) {
+            return extra;
+        }
+        if (stop().stop_requested()) { // on the shared connection, WAIT would hold up the caller's own release
             ec = errc::unreachable;
             reason_ = "a stop was requested";
-        } else if (!extra && !is_admitted && waiting().lacked_replicas) { // if they answer, one more WAIT does no harm
+        } else if (!is_admitted && waiting().lacked_replicas) { // if they answer, one more WAIT does no harm
             ec = errc::unreachable;
             reason_ = "all connections are waiting for replicas";
         }
-        return extra;
+        return nullptr;
     }
 
     /// The connections of this process. A forked child first forgets what belongs to its parent.
