@@ -504,7 +504,10 @@ TEST_F(Acquire, a_clean_up_that_is_not_confirmed_is_unknown_and_paid_before_the_
     EXPECT_EQ(ec, errc::unknown_outcome);
     redis.expect(del(same_as(token))).fails(errc::unreachable);
     EXPECT_FALSE(lock.try_lock(ec));
-    EXPECT_EQ(ec, errc::unknown_outcome) << "never false in an outage";
+    EXPECT_EQ(ec, errc::unreachable) << "never false in an outage, and this call has sent nothing";
+    redis.expect(del(same_as(token))).times_out();
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::unknown_outcome);
     redis.expect(del(same_as(token))).answers(yes());
     expect_busy_and_asks(redis);
     EXPECT_FALSE(lock.try_lock(ec));

@@ -240,7 +240,7 @@ TEST_F(Release, what_is_owed_of_an_extended_lease_is_owed_as_long_as_it_lasts) {
     lock.unlock();
     redis.expect(del(same_as(token))).fails(errc::unreachable);
     EXPECT_FALSE(lock.try_lock(ec));
-    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(ec, errc::unreachable);
     manual_clock::advance(11s);
     redis.expect(del(same_as(token))).answers(yes());
     redis.expect(set(capture(token2)));
