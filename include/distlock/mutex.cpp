@@ -275,6 +275,9 @@ hiredis_options options_in(std::string& url) {
     return options;
 }
 
+/// True if a colon follows the host, also one in brackets.
+bool has_colon(std::string_view host) { return host.find(':', host.rfind(']') + 1) != host.npos; }
+
 /// The parts of `redis://user:password@host,host/path`.
 struct several_hosts {
     explicit several_hosts(std::string_view url)
@@ -306,14 +309,16 @@ std::shared_ptr<shared_server> open_sentinels(std::string url, const hiredis_opt
     how.sentinels.password = take_parameter(url, "sentinel_password").value_or("");
     const several_hosts sentinels{url};
     const auto name = sentinels.path.substr(0, std::min(sentinels.path.find('/', 1), sentinels.path.find('?')));
+    if (name.find('@') != name.npos) { // probably the rest of a password, and errors show the name
+        detail::refuse_url("write a / in the password as %2F, and an @ in the master's name as %40");
+    }
     const auto master = parse_url(sentinels.scheme + sentinels.login + "master" + sentinels.path.substr(name.size()));
     how.master.user = master.user;
     how.master.password = master.password;
     how.master.database = master.database;
     std::vector<std::string> urls;
     for (const auto& host : sentinels.hosts) {
-        const bool has_port = host.find(':', host.rfind(']') + 1) != host.npos;
-        urls.push_back(sentinels.scheme + host + (has_port ? "" : ":26379"));
+        urls.push_back(sentinels.scheme + host + (has_colon(host) ? "" : ":26379"));
     }
     std::shared_ptr<hiredis_connection> found = std::make_shared<sentinel_connection>(
         urls, name.empty() ? name : detail::percent_decoded(name.substr(1)), std::move(how));
@@ -322,9 +327,7 @@ std::shared_ptr<shared_server> open_sentinels(std::string url, const hiredis_opt
 
 /// A ? in a password would turn the rest of it into parameters, and errors show those.
 void check_password(const several_hosts& url) {
-    const auto is_login = [](const std::string& host) {
-        return host.find(':', host.rfind(']') + 1) != host.npos && !detail::ends_with_port(host);
-    };
+    const auto is_login = [](const std::string& host) { return has_colon(host) && !detail::ends_with_port(host); };
     if (url.path.find('@') != std::string::npos && std::ranges::any_of(url.hosts, is_login)) {
         detail::refuse_url(detail::complaint_about_password);
     }

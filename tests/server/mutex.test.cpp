@@ -76,6 +76,18 @@ TEST(MutexUrls, parameters_are_not_taken_for_the_name_of_the_master) {
     }
 }
 
+TEST(MutexUrls, a_password_with_a_slash_is_not_taken_for_the_name_of_the_master) {
+    try {
+        const server redis{"redis+sentinel://127.0.0.1:1/secret@127.0.0.1:1"};
+        FAIL() << "accepted";
+    } catch (const std::system_error& error) {
+        const std::string text = error.what();
+        EXPECT_EQ(text.find("secret"), std::string::npos) << text;
+        EXPECT_NE(text.find("%2F"), std::string::npos) << text;
+    }
+    EXPECT_NO_THROW(server{"redis+sentinel://127.0.0.1:1/a%40b?sentinel_password=c@d"});
+}
+
 TEST(MutexUrls, a_password_with_a_question_mark_is_not_shown) {
     for (const auto* const url :
          {"rediss://:a?ca_file=secret@127.0.0.1:1", "rediss+cluster://me:a?key_file=secret@127.0.0.1:1",
