@@ -154,22 +154,6 @@ TEST_F(ProcessLock, leaves_the_lock_to_other_processes_for_a_while_when_its_run_
     EXPECT_GE(lock.asked_at - left_at, run / 10);
 }
 
-TEST_F(ProcessLock, a_round_trip_does_not_count_as_a_pause_for_others) {
-    constexpr auto run = 50ms;
-    shared_lock_type sharing{lock, {.longest_run = run}};
-    lock.meanwhile = [&] { lease_clock::sleep_until(lease_clock::now() + run / 5); };
-    lease_clock::duration longest_pause{0};
-    sharing.lock();
-    for (int i = 0; i < 7; ++i) {
-        const auto left_at = lease_clock::now();
-        sharing.unlock();
-        sharing.lock();
-        longest_pause = std::max(longest_pause, lock.asked_at - left_at);
-    }
-    sharing.unlock();
-    EXPECT_GE(longest_pause, run / 10);
-}
-
 TEST_F(ProcessLock, does_not_pass_on_what_has_less_than_half_left) {
     for (const auto& [left, acquired] : {std::pair{5001ms, 1}, std::pair{5000ms, 2}}) {
         lock.acquired = 0;
@@ -509,6 +493,15 @@ protected:
     asking_lock lock;
     process_lock<asking_lock, clock> it{lock, {.longest_run = 1h}}; // no pause for other processes
 };
+
+TEST_F(ProcessLockBehindACommand, a_round_trip_does_not_count_as_a_pause_for_others) {
+    process_lock<asking_lock, clock> far{lock, {.longest_run = 50ms}};
+    lock.meanwhile = [] { manual_clock::advance(10ms); };
+    for (int i = 0; i < 8; ++i) {
+        const std::lock_guard guard{far};
+    }
+    EXPECT_EQ(manual_clock::elapsed(), 8 * 10ms + 5ms) << "one pause, of a tenth of the run";
+}
 
 TEST_F(ProcessLockBehindACommand, a_lock_that_is_free_most_of_the_time_needs_no_pause_for_others) {
     for (auto passed = 0min; passed < 2h; passed += 1min) {
