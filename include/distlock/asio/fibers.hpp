@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/asio/context_events.hpp"
 #include "distlock/asio/fiber.hpp"
 #include "distlock/asio/fiber_alarm.hpp"
 #include "distlock/asio/library.hpp"
@@ -27,7 +28,7 @@ class fibers : public std::enable_shared_from_this<fibers> {
 public:
     static std::shared_ptr<fibers> on(const net::any_io_executor& where) {
         auto made = std::make_shared<fibers>(where);
-        net::use_service<last_word>(net::query(where, net::execution::context)).add(made);
+        net::use_service<context_events<fibers>>(net::query(where, net::execution::context)).add(made);
         return made;
     }
     explicit fibers(net::any_io_executor where)
@@ -84,60 +85,7 @@ public:
 
 private:
     friend fiber;
-
-    /// Is notified when a context is being destroyed, while operations can still be finished, and when the process has forked.
-    class last_word final : public net::execution_context::service {
-    public:
-        static inline net::execution_context::id id; // NOLINT(readability-identifier-naming): Asio's
-
-        explicit last_word(net::execution_context& of)
-            : service{of} {}
-        void add(const std::shared_ptr<fibers>& one) {
-            const std::lock_guard guard{mutex_};
-            std::erase_if(all_, [](const auto& each) { return each.expired(); });
-            all_.push_back(one);
-        }
-
-    private:
-        void shutdown() override {
-            const auto all = present();
-            auto limit = lease_clock::now();
-            for (const auto now = limit; const auto& each : all) {
-                limit = std::max(limit, now + each->farewell_.load());
-            }
-            for (const auto& each : all) {
-                each->finish(limit);
-            }
-            const auto run = [](const auto& each) { return each->run_here(); };
-            while (lease_clock::now() < limit &&
-                   std::ranges::count_if(all, run) > 0) { // one that hangs delays no other one
-                pause();
-            }
-            for (const auto& each : all) {
-                each->go_on_alone();
-            }
-        }
-        void notify_fork(net::execution_context::fork_event what) override {
-            if (what == net::execution_context::fork_child) {
-                for (const auto& each : present()) {
-                    each->abandon();
-                }
-            }
-        }
-        std::vector<std::shared_ptr<fibers>> present() {
-            std::vector<std::shared_ptr<fibers>> all;
-            const std::lock_guard guard{mutex_};
-            for (const auto& each : all_) {
-                if (auto one = each.lock()) {
-                    all.push_back(std::move(one));
-                }
-            }
-            return all;
-        }
-
-        std::mutex mutex_;
-        std::vector<std::weak_ptr<fibers>> all_;
-    };
+    friend context_events<fibers>;
 
     void ask_for_turn() {
         if (is_over_) {
