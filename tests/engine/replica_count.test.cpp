@@ -41,7 +41,7 @@ TEST_F(ReplicaCount, is_asked_for_together_with_an_extension) {
 }
 
 TEST_F(ReplicaCount, that_is_too_small_gives_the_lock_back) {
-    for (const auto& answer : {reply::status("OK"), reply::integer(0)}) {
+    for (const auto& answer : {reply::nil(), reply::status("OK"), reply::integer(0)}) {
         expect_grant_and_wait().answers(answer);
         redis.expect(del(same_as(token))).answers(yes());
         EXPECT_FALSE(lock.try_lock(ec));

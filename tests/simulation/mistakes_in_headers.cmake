@@ -155,8 +155,8 @@ mistake(demoted_master_is_kept "" transport/master_check.hpp "now < until; now =
         "now < until && !PLANTED(demoted_master_is_kept); now = Clock::now()) {")
 
 # Replicas.
-mistake(wait_ignored replicated_lock engine/acquirer.hpp "count < options_.replicas)"
-        "!PLANTED(wait_ignored) && count < options_.replicas)")
+mistake(wait_ignored replicated_lock engine/acquirer.hpp "!replicas_.is_enough(answer)"
+        "!PLANTED(wait_ignored) && @TEXT@")
 mistake(lost_wait_is_consent replicated_lock engine/replica_count.hpp "return changed.is_integer(1) ?"
         "if (PLANTED(lost_wait_is_consent) && ec) { ec.clear(); return reply::integer(options_.replicas); }\n        @TEXT@")
 mistake(lease_over_while_waiting replicated_lock engine/acquirer.hpp "        if (replicas_.wanted()) {"

@@ -11,6 +11,7 @@
 #include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/message.hpp"
+#include "distlock/engine/replica_count.hpp"
 #include "distlock/engine/wait_limit.hpp"
 #include "distlock/error.hpp"
 #include "distlock/lock_options.hpp"
@@ -74,9 +75,7 @@ struct asio_state {
         , lock{server->conn, std::move(what)..., options} {
         asks_for += lock.key();
         if (options.replicas > 0) { // the server drops the releases behind a WAIT if their connection is closed
-            constexpr std::chrono::seconds longest{5};
-            server->on->prolong_farewell(
-                std::clamp<lease_clock::duration>(options.replica_timeout + late_time_out, longest_blocking, longest));
+            server->on->prolong_farewell(std::clamp(longest_count(options), longest_blocking, longest_backlog));
         }
     }
 

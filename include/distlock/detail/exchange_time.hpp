@@ -12,6 +12,8 @@ namespace distlock::detail {
 inline constexpr lease_clock::duration shortest_exchange = std::chrono::milliseconds{100};
 /// The longest time a destructor waits for a server that does not answer.
 inline constexpr lease_clock::duration longest_farewell = std::chrono::milliseconds{100};
+/// The same for a server that is working through the commands in front of a release.
+inline constexpr lease_clock::duration longest_backlog = std::chrono::seconds{5};
 /// How much later than requested a server may end a blocking command: an idle server checks its time-outs ten times a
 /// second.
 inline constexpr lease_clock::duration late_time_out = std::chrono::milliseconds{250};

@@ -124,10 +124,11 @@ private:
             lease_.pay_debts(lease_.io_deadline()); // also what our own last lease has left
             return false;
         }
+        const auto valid_until = validity(sent, lease_.options().ttl);
         if constexpr (exchange<Conn>::asks_several) {
-            restore_on_all_masters(validity(sent, lease_.options().ttl));
+            restore_on_all_masters(valid_until);
         }
-        if (Clock::now() >= validity(sent, lease_.options().ttl)) {
+        if (Clock::now() >= valid_until) {
             lease_.fail(errc::lease_too_short, complaint_about_late_grant, ec);
             return false;
         }

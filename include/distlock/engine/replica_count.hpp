@@ -13,9 +13,15 @@
 #include <chrono>
 #include <cstdint>
 #include <optional>
+#include <string>
 #include <system_error>
 
 namespace distlock::detail {
+
+/// How long a WAIT may delay the commands that are sent after it. An idle server notices time-outs late.
+inline lease_clock::duration longest_count(const lock_options& options) noexcept {
+    return std::chrono::ceil<lease_clock::duration>(options.replica_timeout) + late_time_out;
+}
 
 /// Counts the replicas that have a grant. WAIT only counts for what its own stream has written (https://redis.io/docs/latest/commands/wait/), and
 /// it blocks that stream. So after the grant we extend the lease, and send WAIT right behind that; our own connections use an extra stream for both.
@@ -33,11 +39,8 @@ public:
 
     bool wanted() const noexcept { return is_possible && options_.replicas > 0; }
 
-    /// How long WAIT may delay the commands that are sent after it.
     lease_clock::duration longest() const noexcept {
-        // (An idle server notices time-outs late.)
-        return wanted() ? std::chrono::ceil<lease_clock::duration>(options_.replica_timeout) + late_time_out
-                        : lease_clock::duration::zero();
+        return wanted() ? longest_count(options_) : lease_clock::duration::zero();
     }
 
     /// While replicas are missing, some waiter is nearly always in WAIT, and if that one dies, the key stays. So after a count that was too small,
@@ -51,7 +54,7 @@ public:
     }
 
     /// Called after a grant. `change` goes in front of WAIT, and has to return 1.
-    /// Returns the reply to WAIT, an error reply, or nil if the replicas cannot have the grant. Blocks for up to
+    /// Returns the number of replicas, an error reply, or nil if the key is gone. Blocks for up to
     /// `replica_timeout` and a few round trips, even beyond the deadline. Sets `ec` if the stream has failed, so that a new one is worth a try.
     reply collect(const protocol::command& change, time_point deadline, std::error_code& ec) {
         if constexpr (is_possible) {
@@ -63,21 +66,29 @@ public:
             const auto changed =
                 server_.execute_and_wait(change, question, longest(), answer, std::max(useful, enough), ec);
             if (!ec && answer.is_integer()) {
-                server_.note_lack_of_replicas(count(answer) < options_.replicas);
+                server_.note_lack_of_replicas(!is_enough(answer));
+            }
+            if (!answer.is_error()) {
+                answer = reply::integer(count(answer));
             }
             return changed.is_integer(1) ? answer : changed.is_error() ? changed : reply{};
         } else {
             return {};
         }
     }
-    /// Returns the number of replicas in that reply, but not more than were asked for.
-    int count(const reply& answer) const noexcept {
-        return answer.is_integer()
-                   ? static_cast<int>(std::clamp<std::int64_t>(answer.as_integer(), 0, options_.replicas))
-                   : 0;
+    bool is_enough(const reply& counted) const noexcept { return count(counted) >= options_.replicas; }
+    /// Says why it is not.
+    std::string complaint(const reply& counted) const {
+        return counted.is_nil() ? "the key was gone before the replicas were asked"
+                                : std::to_string(count(counted)) + " of " + std::to_string(options_.replicas) +
+                                      " replicas have the lock";
     }
 
 private:
+    static std::int64_t count(const reply& answer) noexcept {
+        return answer.is_integer() ? std::max<std::int64_t>(answer.as_integer(), 0) : 0;
+    }
+
     // Enough to open an extra stream too. Otherwise WAIT would hold up the shared one, and with it other locks' releases and renewals.
     static constexpr int round_trips = 8;
 
