@@ -73,6 +73,15 @@ TEST_F(Outages, go_on_if_the_next_call_gets_no_answer_either) {
     EXPECT_FALSE(covers(10ms)) << "a far server's answer is not due yet";
 }
 
+TEST_F(Outages, have_no_gap_for_a_try_between_a_failed_call_and_the_first_second_of_the_next) {
+    it.note(clock::now(), false, errc::unreachable, "first");
+    lock.since = clock::now() + 150ms; // when the answer of a far server is due
+    manual_clock::advance(1001ms);
+    EXPECT_TRUE(covers(0ms));
+    lock.since = lease_clock::time_point::max();
+    EXPECT_FALSE(covers(0ms)) << "the answer has come";
+}
+
 TEST_F(Outages, go_on_just_after_a_failed_call_even_if_the_next_answer_is_not_due_yet) {
     const auto asked = clock::now();
     manual_clock::advance(3s);

@@ -104,7 +104,10 @@ public:
                 unanswered = std::min(unanswered, unnoted_failure(lock));
                 has_returned = has_returned || unanswered == time_point::max();
                 const bool have_calls_failed = failing_since_.load() <= long_ago;
-                if (have_calls_failed && failed_at_.load() > lately) {
+                // The next call counts from when its answer is due. A try does not wait for that answer, so it has to bridge the gap.
+                const bool goes_on =
+                    !has_waited && unanswered <= now && unanswered < failed_at_.load() + certain_outage;
+                if (have_calls_failed && (failed_at_.load() > lately || goes_on)) {
                     return true;
                 }
                 // After failed calls, the next one's answer shows whether the outage is over. Just after them, wait for it even if it is not due,
