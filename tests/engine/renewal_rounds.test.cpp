@@ -596,11 +596,11 @@ TEST_F(RenewalRounds, look_for_a_new_master_twice_a_second_while_there_are_lease
     EXPECT_EQ(lockstep_clock::last_timer, time_point::max());
 }
 
-TEST_F(RenewalRounds, wait_for_the_sentinels_only_until_a_lease_needs_attention) {
+TEST_F(RenewalRounds, wait_for_the_sentinels_only_briefly_and_until_a_lease_needs_attention) {
     server.has_sentinels = true;
-    add("a");
-    run_until(700ms);
-    EXPECT_EQ(server.look_limits, (times{10'000, 9'500}));
+    add("a", {.ttl = 1800ms});
+    run_until(550ms);
+    EXPECT_EQ(server.look_limits, (times{200, 100}));
 }
 
 TEST_F(RenewalRounds, sleep_until_the_next_renewal_without_sentinels) {

@@ -45,7 +45,7 @@ protected:
     lease_clock::duration wait_before_attempt(lease_clock::duration pause, lease_clock::duration time = 10s) {
         clock::time += pause;
         master_check<clock>::lock guard{mutex};
-        return test::time_taken_by([&] { has_moved = check.finds_another(guard, clock::now() + time, true); });
+        return test::time_taken_by([&] { has_moved = check.finds_another(guard, clock::now() + time); });
     }
 
     test::fake_server there;
@@ -101,8 +101,7 @@ TEST_F(MasterCheck, attempts_after_a_pause_wait_longer_but_for_a_second_in_all_u
     answer = search_result::pending();
     EXPECT_EQ(wait_before_attempt(499ms), 0ms);
     EXPECT_EQ(wait_before_attempt(1ms), 100ms);
-    EXPECT_EQ(wait_before_attempt(500ms, 700ms), 350ms) << "half of its time";
-    EXPECT_EQ(wait_before_attempt(500ms), 550ms);
+    EXPECT_EQ(wait_before_attempt(500ms), 1s);
     EXPECT_EQ(wait_before_attempt(0ms), 0ms);
     EXPECT_EQ(wait_before_attempt(500ms), 100ms);
     for (const bool logs_in : {false, true}) {
@@ -117,6 +116,32 @@ TEST_F(MasterCheck, attempts_after_a_pause_wait_longer_but_for_a_second_in_all_u
     }
 }
 
+// Sentinels that close idle connections need three round trips after each pause.
+TEST_F(MasterCheck, waits_that_their_callers_cut_short_do_not_use_up_that_second) {
+    answer = search_result::pending();
+    for (int i = 0; i < 5; ++i) {
+        EXPECT_EQ(wait_before_attempt(500ms, 700ms), 350ms) << "half of its time";
+    }
+    EXPECT_EQ(wait_before_attempt(500ms), 1s);
+}
+
+TEST_F(MasterCheck, waits_that_end_with_the_failure_of_all_sentinels_add_up) {
+    answer = search_result::pending();
+    meanwhile = [&] { meanwhile = [&] { answer = {}; }; };
+    EXPECT_EQ(wait_before_attempt(500ms), 100ms);
+    answer = search_result::pending();
+    EXPECT_EQ(wait_before_attempt(500ms), 900ms);
+}
+
+// They may be back, and need more than 100 ms.
+TEST_F(MasterCheck, silent_sentinels_get_another_second_every_ten_seconds) {
+    answer = search_result::pending();
+    EXPECT_EQ(wait_before_attempt(500ms), 1s);
+    EXPECT_EQ(wait_before_attempt(8400ms), 100ms);
+    EXPECT_EQ(wait_before_attempt(500ms), 1s);
+    EXPECT_EQ(wait_before_attempt(500ms), 100ms);
+}
+
 TEST_F(MasterCheck, a_later_attempt_after_the_same_pause_waits_for_the_rest_of_that_second) {
     answer = search_result::pending();
     EXPECT_EQ(wait_before_attempt(500ms, 1200ms), 600ms);
@@ -126,14 +151,14 @@ TEST_F(MasterCheck, a_later_attempt_after_the_same_pause_waits_for_the_rest_of_t
 TEST_F(MasterCheck, a_pause_during_the_wait_is_not_blamed_on_the_sentinels) {
     answer = search_result::pending();
     meanwhile = [] { clock::time += 3s; };
-    EXPECT_EQ(wait_before_attempt(500ms), 3s + 900ms);
+    EXPECT_EQ(wait_before_attempt(500ms), 3s + 1s);
 }
 
 TEST_F(MasterCheck, a_pause_that_uses_up_one_attempts_time_makes_the_next_one_wait) {
     answer = search_result::pending();
     meanwhile = [] { clock::time += 6s; };
     EXPECT_EQ(wait_before_attempt(500ms), 6s);
-    EXPECT_EQ(wait_before_attempt(0ms), 900ms);
+    EXPECT_EQ(wait_before_attempt(0ms), 1s);
 }
 
 TEST_F(MasterCheck, steps_that_all_take_too_long_do_not_keep_an_attempt_for_ever) {

@@ -358,8 +358,15 @@ TEST_P(DistantSentinels, after_a_pause_an_attempt_waits_for_the_last_one_if_the_
 
 TEST_P(DistantSentinels, an_attempt_still_waits_for_them_after_another_command_has_given_up) {
     fail_over_during_a_pause(150ms);
-    EXPECT_EQ(who_answers(), old_master);
+    EXPECT_NE(who_answers(200ms), new_master);
     EXPECT_EQ(who_grants(), new_master);
+}
+
+// The old master would deny a lease that the new one has granted, to a renewal or to adopt().
+TEST_P(DistantSentinels, after_a_pause_any_command_waits_for_the_next_one_if_the_first_hangs) {
+    fail_over_during_a_pause(round_trip);
+    sentinels[0].is_silent = true;
+    EXPECT_EQ(who_answers(), new_master);
 }
 
 TEST_P(DistantSentinels, silent_ones_hold_up_the_first_attempt_after_a_pause_until_they_have_timed_out) {
@@ -432,7 +439,7 @@ TEST_P(DistantSentinels, an_old_answer_does_not_put_off_the_next_check) {
     connect();
     silence(true);
     waiting_clock::time += 500ms;
-    EXPECT_EQ(who_answers(), old_master);
+    EXPECT_EQ(who_answers(200ms), old_master); // it leaves the question open
     silence(false);
     name(new_master, sentinels);
     waiting_clock::time += 5s;
@@ -473,9 +480,6 @@ TEST_P(DistantSentinels, the_next_master_hears_of_a_release_that_the_old_one_has
 }
 
 TEST_P(DistantSentinels, a_release_after_a_pause_goes_to_the_next_master_at_once) {
-    for (auto& each : sentinels) {
-        each.round_trip /= 30;
-    }
     connect();
     for (const auto master : {old_master, new_master}) {
         at[master].answer = [usual = at[master].answer](const resp::argv& words) {

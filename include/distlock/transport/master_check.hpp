@@ -61,23 +61,23 @@ public:
     bool is_in_doubt() const noexcept { return Clock::now() < doubted_since_ + longest; }
 
     /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile. Returns true if we have to connect again.
-    /// After a pause, a command that `takes_a_lock` waits until one has answered or all have failed: the old master would grant that lock to a
-    /// second owner. But silent sentinels only get a second of such waits in all.
-    bool finds_another(lock& guard, time_point until, bool takes_a_lock = false) {
+    /// After a pause, waits until one has answered or all have failed: the old master would grant a lock to a second owner, take a release that
+    /// the new one never hears of, and deny a valid lease. But silent sentinels only get one second of such waits in ten.
+    bool finds_another(lock& guard, time_point until) {
         until = session_.source().halfway_to(until); // the command needs time too
         auto enough = Clock::now() + longest;
         int pauses = 0;
         for (auto now = Clock::now(); now < until; now = Clock::now()) {
             if (now - std::exchange(used_at_, now) >= interval) { // the pause may also fall between two steps
-                doubted_since_ = now;
+                begin_to_doubt(now);
                 if (++pauses > 2) { // a slow `credentials` function can make each step look like one
                     break;
                 }
             }
             // One thread checks for all. But after a pause the master may have changed long ago, so each thread checks, and waits for the answer.
             // An answer can make the next check due at once: it may be old, or may need a second opinion.
-            const auto doubt_ends = std::clamp(takes_a_lock ? now + longest_in_vain - waited_in_vain_ : now,
-                                               doubted_since_ + longest, doubted_since_ + longest_in_vain);
+            const auto doubt_ends = std::clamp(now + longest_in_vain - waited_in_vain_, doubted_since_ + longest,
+                                               doubted_since_ + longest_in_vain);
             const bool doubts = now < doubt_ends;
             enough = std::max(enough, doubt_ends);
             if (now >= enough || (!doubts && now < check_at_)) {
@@ -95,10 +95,21 @@ private:
     static constexpr std::chrono::milliseconds interval{500};
     static constexpr std::chrono::milliseconds longest{100};
     static constexpr std::chrono::seconds longest_in_vain{1};
+    static constexpr std::chrono::seconds seldom{10};
+
+    /// Called after a pause. Earlier waits do not show that the sentinels are silent if their callers left before the check was over, or if
+    /// they are long ago.
+    void begin_to_doubt(time_point now) noexcept {
+        const bool was_cut_short = pending_ && waited_in_vain_ < longest_in_vain;
+        if (was_cut_short || now >= next_chance_) {
+            waited_in_vain_ = {};
+            next_chance_ = now + seldom;
+        }
+        doubted_since_ = now;
+    }
 
     /// Begins a check or continues it. If the answer has not come by `until`, later callers look for it without waiting.
     bool go_on(lock& guard, time_point until, bool doubts) {
-        constexpr std::chrono::seconds seldom{10};
         constexpr std::chrono::milliseconds moment{10};
         const auto now = Clock::now();
         auto check = std::exchange(pending_, nullptr);
@@ -175,6 +186,7 @@ private:
     time_point doubted_since_ = time_point::min(); // the end of a pause, until a sentinel has answered
     time_point no_waiting_until_{};                // so that silent sentinels seldom hold up a command
     lease_clock::duration waited_in_vain_{};       // since their last answer
+    time_point next_chance_{};                     // when that is forgotten
 };
 
 } // namespace distlock::detail
