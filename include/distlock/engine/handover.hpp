@@ -117,8 +117,10 @@ private:
             lease_.fail(errc::protocol, "unexpected reply to adopt", ec);
             return false;
         default:
-            // The lease is over. But it may have left some of several keys, or a key on a minority of the masters.
-            if (exchange<Conn>::asks_several || lease_.protocol().locks(lease_.key()).size() > 1) {
+            // The lease is over. But it may have left some of several keys, or a key on a minority of the masters. Or this master has
+            // just been replaced, and the next one has the key: the connection repeats the release there.
+            if (exchange<Conn>::asks_several || server_.may_move() ||
+                lease_.protocol().locks(lease_.key()).size() > 1) {
                 lease_.owe_token(Clock::now());
             }
             lease_.pay_debts(lease_.io_deadline()); // also what our own last lease has left
