@@ -792,6 +792,17 @@ TEST_F(Acquire, a_stopped_call_only_counts_as_failed_if_an_answer_was_well_overd
     }
 }
 
+TEST_F(Acquire, a_call_that_is_stopped_after_a_failed_attempt_counts_as_failed_at_once) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    std::stop_source stop;
+    redis.expect(set(any())).fails(errc::unreachable);
+    redis.expect(set(any())).fails(errc::unreachable).meanwhile([&] { stop.request_stop(); });
+    lock.lock(stop.get_token(), ec);
+    EXPECT_EQ(ec, errc::cancelled);
+    EXPECT_LT(manual_clock::elapsed(), 100ms);
+    EXPECT_EQ(lock.unanswered_since(detail::of_failed_call{}), manual_clock::start());
+}
+
 TEST_F(Acquire, the_answer_of_a_very_distant_server_is_not_overdue_before_it_can_arrive) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     redis.expect(set(any())).answers(reply::nil()).after(450ms);
