@@ -797,6 +797,51 @@ TEST_F(asio_test, TheEndOfAContextWaitsForReleasesBehindAWait) {
     expect_no_keys();
 }
 
+// There would be no time for a second connection with TLS or sentinels.
+TEST_F(asio_test, TheEndOfAContextSendsAReleaseBehindAnUnansweredExtension) {
+    test::fault_proxy proxy{server()};
+    auto own = std::make_unique<asio::io_context>();
+    {
+        asio_pool over{*own, proxy.url_unix(), {.command_timeout = 1min}};
+        asio_lock lock{over, "k", {.ttl = 1h}};
+        lock.async_lock(callback{[](std::error_code) {}});
+        own->run();
+        own->restart();
+        proxy.on(test::at_command::word("EVALSHA"), test::fault::delay_reply(1h));
+        lock.async_extend(1h, [](std::error_code, bool) {});
+        ASSERT_TRUE(test::eventually([&] {
+            own->poll();
+            return proxy.traffic().count("EVALSHA") == 1;
+        }));
+    }
+    own.reset();
+    EXPECT_TRUE(test::eventually([&] { return !has("k"); }));
+    EXPECT_EQ(proxy.traffic().connections, 1U);
+}
+
+TEST_F(asio_test, TheEndOfAContextGivesAFarServerTimeToAnswer) {
+    test::fault_proxy proxy{server()};
+    proxy.on(test::at_command::word("SET"), test::fault::delay_reply(300ms));
+    proxy.on(test::at_command::release(), test::fault::delay_reply(300ms));
+    auto own = std::make_unique<asio::io_context>();
+    {
+        asio_pool over{*own, proxy.url_unix()};
+        asio_lock lock{over, "k", {.ttl = 1h}};
+        lock.async_lock(callback{[](std::error_code) {}});
+        own->run();
+        own->restart();
+        lock.unlock();
+        lock.async_lock(callback{[](std::error_code) {}});
+        ASSERT_TRUE(test::eventually([&] {
+            own->poll();
+            return proxy.traffic().count("SET") == 2;
+        }));
+    }
+    own.reset();
+    EXPECT_TRUE(test::eventually([&] { return !has("k"); }));
+    EXPECT_EQ(proxy.traffic().connections, 1U);
+}
+
 TEST_F(asio_test, CopiesACallbackThatIsToBeUsedAgain) {
     int calls = 0;
     asio_lock lock{redis, "k"};

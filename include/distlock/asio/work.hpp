@@ -57,7 +57,9 @@ template <class Lock>
 struct asio_state {
     struct engine : Lock {
         using Lock::acquire;
+        using Lock::extend_unless_stopped;
         using Lock::give_back;
+        using Lock::latest_answer;
         using Lock::Lock;
         using Lock::unlock_without_waiting;
         using typename Lock::connection_type;
@@ -193,7 +195,8 @@ struct asio_work {
         return [ttl](const handle& its, const started<bool>& op) {
             conclude<bool>(its, *op, [&](std::error_code& ec) {
                 its->lease.notify_all(); // an extension may shorten the lease before it is answered
-                const bool is_ours = its->lock.extend(ttl, ec);
+                // The release of a destroyed lock must not wait until the connection is given up, as it is at the end of the context.
+                const bool is_ours = its->lock.extend_unless_stopped(ttl, its->gone.get_token(), ec);
                 its->lease.notify_all();
                 return is_ours;
             });
@@ -269,6 +272,8 @@ private:
         decltype(work(met.ec)) result{};
         try {
             result = work(met.ec);
+            // At the end of the context a release may have to wait for an earlier command, its repetition and the release before that.
+            its->server->on->prolong_farewell(3 * its->lock.latest_answer());
             if (others != nullptr) { // its text may name other keys
                 met = {others->ec, others->why + " (the error of a lock that waited in front of this one)"};
             } else if (met.ec) {

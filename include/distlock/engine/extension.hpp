@@ -19,7 +19,9 @@
 #include <algorithm>
 #include <chrono>
 #include <concepts>
+#include <stop_token>
 #include <system_error>
+#include <utility>
 
 namespace distlock::detail {
 
@@ -31,8 +33,10 @@ class extension {
     using milliseconds = std::chrono::milliseconds;
 
 public:
-    explicit extension(lease<Protocol, Conn, Clock>& of) noexcept
-        : lease_{of} {}
+    /// After a stop, the wait for the answer ends soon.
+    extension(lease<Protocol, Conn, Clock>& of, std::stop_token stop) noexcept
+        : lease_{of}
+        , stop_{std::move(stop)} {}
 
     bool extend(milliseconds ttl, std::error_code& ec) {
         ec.clear();
@@ -59,6 +63,7 @@ private:
             reply answer;
             try {
                 const deadline_keeper on_time{std::same_as<Clock, lease_clock> && lease_.options().watchdog != nullptr};
+                const typename exchange<Conn>::stoppable until_stop{server_, stop_};
                 answer = server_.call(command, std::max(deadline, sent), ec);
             } catch (...) { // maybe after the command was sent
                 hold_.extension_unknown(sent, ttl);
@@ -74,7 +79,7 @@ private:
             const bool was_sent = ec != errc::unreachable;
             was_sent ? hold_.extension_unknown(sent, ttl) : hold_.extension_failed(before, true);
             lease_.fail(again && !was_sent ? errc::unknown_outcome : ec, server_.last_error(), ec);
-            if (again || !was_sent) {
+            if (again || !was_sent || stop_.stop_requested()) {
                 return false;
             }
         }
@@ -120,6 +125,7 @@ private:
     }
 
     lease_type& lease_;
+    std::stop_token stop_;
     hold& hold_ = lease_.its_hold();
     exchange<Conn>& server_ = lease_.server();
 };
