@@ -470,6 +470,8 @@ TEST(RedlockGrant, of_a_minority_is_not_asked_for_again_while_somebody_has_a_quo
     masters_of masters{servers.urls(), patient_quorum};
     redlock held{masters, "k"};
     held.lock();
+    // lock() returns with two masters if the third is slow, and then the owner would be left with one.
+    ASSERT_TRUE(eventually([&] { return held.extend() && servers.holding("k", std::string{held.token()}) == 3; }));
     servers.at(2).del("k");
     redlock late{masters, "k"};
     servers.at(2).reset_calls();
