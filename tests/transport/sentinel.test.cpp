@@ -358,7 +358,7 @@ TEST_P(DistantSentinels, after_a_pause_an_attempt_waits_for_the_last_one_if_the_
 
 TEST_P(DistantSentinels, an_attempt_still_waits_for_them_after_another_command_has_given_up) {
     fail_over_during_a_pause(150ms);
-    EXPECT_NE(who_answers(200ms), new_master);
+    EXPECT_EQ(who_answers(200ms), old_master);
     EXPECT_EQ(who_grants(), new_master);
 }
 
