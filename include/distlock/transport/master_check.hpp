@@ -62,7 +62,8 @@ public:
 
     /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile. Returns true if we have to connect again.
     /// After a pause, waits until one has answered or all have failed: the old master would grant a lock to a second owner, take a release that
-    /// the new one never hears of, and deny a valid lease. But silent sentinels only get one second of such waits in ten.
+    /// the new one never hears of, and deny a valid lease. Silent sentinels get one second of such waits in ten, not counting the waits
+    /// that `until` has ended.
     bool finds_another(lock& guard, time_point until) {
         until = session_.source().halfway_to(until); // the command needs time too
         auto enough = Clock::now() + longest;
