@@ -53,8 +53,7 @@ public:
         if (const auto since = unnoted_failure(lock); since != time_point::max()) {
             const std::lock_guard guard{monitor_};
             // Short calls that had an answer are not noted, so a gap has to end an outage.
-            const bool goes_on = since - failed_at_.load() < certain_outage;
-            failing_since_ = goes_on ? std::min(since, failing_since_.load()) : since;
+            failing_since_ = is_soon_after_failure(since) ? std::min(since, failing_since_.load()) : since;
             failed_at_ = Clock::now();
             why_ = std::move(why);
         } else if (Clock::now() - asked >= certain_outage) {
@@ -105,15 +104,14 @@ public:
                 has_returned = has_returned || unanswered == time_point::max();
                 const bool have_calls_failed = failing_since_.load() <= long_ago;
                 // The next call counts from when its answer is due. A try does not wait for that answer, so it has to bridge the gap.
-                const bool goes_on =
-                    !has_waited && unanswered <= now && unanswered < failed_at_.load() + certain_outage;
+                const bool goes_on = !has_waited && unanswered <= now && is_soon_after_failure(unanswered);
                 if (have_calls_failed && (failed_at_.load() > lately || goes_on)) {
                     return true;
                 }
                 // After failed calls, the next one's answer shows whether the outage is over. Just after them, wait for it even if it is not due,
                 // or has come and is not noted yet.
                 const bool needs_answer = have_calls_failed && has_waited;
-                const bool has_just_failed = needs_answer && ended - failed_at_.load() < certain_outage;
+                const bool has_just_failed = needs_answer && is_soon_after_failure(ended);
                 const bool is_overdue = unanswered <= (needs_answer ? now : long_ago);
                 if (!is_overdue && !has_just_failed) {
                     return false;
@@ -129,6 +127,9 @@ public:
 
 private:
     static constexpr lease_clock::duration certain_outage = std::chrono::seconds{1};
+
+    /// True if the last failed call is too recent at that time to assume that its outage is over.
+    bool is_soon_after_failure(time_point when) const noexcept { return when - failed_at_.load() < certain_outage; }
 
     /// Since when the last call of `lock` had asked in vain, if it has failed and is not noted yet; otherwise time_point::max().
     template <class Lock>

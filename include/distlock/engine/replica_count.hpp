@@ -69,26 +69,22 @@ public:
                 server_.note_lack_of_replicas(!is_enough(answer));
             }
             if (!answer.is_error()) {
-                answer = reply::integer(count(answer));
+                answer = reply::integer(std::max<std::int64_t>(answer.as_integer(), 0));
             }
             return changed.is_integer(1) ? answer : changed.is_error() ? changed : reply{};
         } else {
             return {};
         }
     }
-    bool is_enough(const reply& counted) const noexcept { return count(counted) >= options_.replicas; }
+    bool is_enough(const reply& counted) const noexcept { return counted.as_integer() >= options_.replicas; }
     /// Says why it is not.
     std::string complaint(const reply& counted) const {
         return counted.is_nil() ? "the key was gone before the replicas were asked"
-                                : std::to_string(count(counted)) + " of " + std::to_string(options_.replicas) +
+                                : std::to_string(counted.as_integer()) + " of " + std::to_string(options_.replicas) +
                                       " replicas have the lock";
     }
 
 private:
-    static std::int64_t count(const reply& answer) noexcept {
-        return answer.is_integer() ? std::max<std::int64_t>(answer.as_integer(), 0) : 0;
-    }
-
     // Enough to open an extra stream too. Otherwise WAIT would hold up the shared one, and with it other locks' releases and renewals.
     static constexpr int round_trips = 8;
 
