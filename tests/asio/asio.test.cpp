@@ -797,49 +797,47 @@ TEST_F(asio_test, TheEndOfAContextWaitsForReleasesBehindAWait) {
     expect_no_keys();
 }
 
-// There would be no time for a second connection with TLS or sentinels.
-TEST_F(asio_test, TheEndOfAContextSendsAReleaseBehindAnUnansweredExtension) {
+class asio_shutdown_test : public asio_test {
+protected:
+    /// Takes a lock and calls `begin`. Destroys the context once the proxy has seen `word` that often. The key has to be released over the first
+    /// connection, because there would be no time for a second one with TLS or sentinels.
+    void expect_release(const hiredis_options& options, const char* word, std::size_t times,
+                        const std::function<void(asio_lock&)>& begin) {
+        auto own = std::make_unique<asio::io_context>();
+        {
+            asio_pool over{*own, proxy.url_unix(), options};
+            asio_lock lock{over, "k", {.ttl = 1h}};
+            lock.async_lock(callback{[](std::error_code) {}});
+            own->run();
+            own->restart();
+            begin(lock);
+            ASSERT_TRUE(test::eventually([&] {
+                own->poll();
+                return proxy.traffic().count(word) == times;
+            }));
+        }
+        own.reset();
+        EXPECT_TRUE(test::eventually([&] { return !has("k"); }));
+        EXPECT_EQ(proxy.traffic().connections, 1U);
+    }
+
     test::fault_proxy proxy{server()};
-    auto own = std::make_unique<asio::io_context>();
-    {
-        asio_pool over{*own, proxy.url_unix(), {.command_timeout = 1min}};
-        asio_lock lock{over, "k", {.ttl = 1h}};
-        lock.async_lock(callback{[](std::error_code) {}});
-        own->run();
-        own->restart();
+};
+
+TEST_F(asio_shutdown_test, SendsAReleaseBehindAnUnansweredExtension) {
+    expect_release({.command_timeout = 1min}, "EVALSHA", 1, [&](asio_lock& lock) {
         proxy.on(test::at_command::word("EVALSHA"), test::fault::delay_reply(1h));
         lock.async_extend(1h, [](std::error_code, bool) {});
-        ASSERT_TRUE(test::eventually([&] {
-            own->poll();
-            return proxy.traffic().count("EVALSHA") == 1;
-        }));
-    }
-    own.reset();
-    EXPECT_TRUE(test::eventually([&] { return !has("k"); }));
-    EXPECT_EQ(proxy.traffic().connections, 1U);
+    });
 }
 
-TEST_F(asio_test, TheEndOfAContextGivesAFarServerTimeToAnswer) {
-    test::fault_proxy proxy{server()};
+TEST_F(asio_shutdown_test, GivesAFarServerTimeToAnswer) {
     proxy.on(test::at_command::word("SET"), test::fault::delay_reply(300ms));
     proxy.on(test::at_command::release(), test::fault::delay_reply(300ms));
-    auto own = std::make_unique<asio::io_context>();
-    {
-        asio_pool over{*own, proxy.url_unix()};
-        asio_lock lock{over, "k", {.ttl = 1h}};
-        lock.async_lock(callback{[](std::error_code) {}});
-        own->run();
-        own->restart();
+    expect_release({}, "SET", 2, [](asio_lock& lock) {
         lock.unlock();
         lock.async_lock(callback{[](std::error_code) {}});
-        ASSERT_TRUE(test::eventually([&] {
-            own->poll();
-            return proxy.traffic().count("SET") == 2;
-        }));
-    }
-    own.reset();
-    EXPECT_TRUE(test::eventually([&] { return !has("k"); }));
-    EXPECT_EQ(proxy.traffic().connections, 1U);
+    });
 }
 
 TEST_F(asio_test, CopiesACallbackThatIsToBeUsedAgain) {

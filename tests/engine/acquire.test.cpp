@@ -593,9 +593,6 @@ TEST_F(Acquire, case_20_a_server_that_hangs_cannot_hold_a_wait) {
 }
 
 TEST_F(Acquire, waits_for_sentinels_to_replace_a_master_that_cannot_save) {
-    struct moving_connection : scripted_connection {
-        static bool may_move() noexcept { return true; }
-    };
     moving_connection through_sentinels;
     plain_lock<moving_connection> lock{through_sentinels, "k", {.ttl = 10s}};
     through_sentinels.expect(set(any())).answers(reply::error("MISCONF Redis is configured to save RDB snapshots"));

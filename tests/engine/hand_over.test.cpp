@@ -278,9 +278,6 @@ TEST_F(HandOver, adopt_of_a_lease_that_is_over_is_false_and_no_error) {
 
 // The master may just have been replaced. The connection repeats the release at the next one.
 TEST_F(HandOver, over_sentinels_a_lease_that_seems_to_be_over_is_released) {
-    struct moving_connection : scripted_connection {
-        static bool may_move() noexcept { return true; }
-    };
     moving_connection through_sentinels;
     plain_lock<moving_connection> taker{through_sentinels, "k", {.ttl = 10s}};
     through_sentinels.expect(adopt_script(given)).answers(gone());

@@ -66,41 +66,32 @@ TEST(MutexUrls, one_server_and_the_master_that_sentinels_name) {
     expect_lock(named + "/3?sentinel_user=default&sentinel_password=a%26b", master, "3");
 }
 
-TEST(MutexUrls, parameters_are_not_taken_for_the_name_of_the_master) {
+/// Expects an error that has `cure` in it, and does not show the password, which is "secret".
+void expect_refusal(const char* url, const char* cure) {
     try {
-        const server redis{"redis+sentinel://127.0.0.1?master_name=m&password=secret"};
-        FAIL() << "accepted";
+        const server redis{url};
+        ADD_FAILURE() << "accepted " << url;
     } catch (const std::system_error& error) {
-        EXPECT_EQ(error.code(), errc::invalid_argument);
-        EXPECT_EQ(std::string{error.what()}.find("secret"), std::string::npos) << error.what();
+        const std::string text = error.what();
+        EXPECT_EQ(error.code(), errc::invalid_argument) << text;
+        EXPECT_EQ(text.find("secret"), std::string::npos) << text;
+        EXPECT_NE(text.find(cure), std::string::npos) << text;
     }
 }
 
+TEST(MutexUrls, parameters_are_not_taken_for_the_name_of_the_master) {
+    expect_refusal("redis+sentinel://127.0.0.1?master_name=m&password=secret", "parameter that is unknown");
+}
+
 TEST(MutexUrls, a_password_with_a_slash_is_not_taken_for_the_name_of_the_master) {
-    try {
-        const server redis{"redis+sentinel://127.0.0.1:1/secret@127.0.0.1:1"};
-        FAIL() << "accepted";
-    } catch (const std::system_error& error) {
-        const std::string text = error.what();
-        EXPECT_EQ(text.find("secret"), std::string::npos) << text;
-        EXPECT_NE(text.find("%2F"), std::string::npos) << text;
-    }
+    expect_refusal("redis+sentinel://127.0.0.1:1/secret@127.0.0.1:1", "%2F");
     EXPECT_NO_THROW(server{"redis+sentinel://127.0.0.1:1/a%40b?sentinel_password=c@d"});
 }
 
 TEST(MutexUrls, a_password_with_a_question_mark_is_not_shown) {
-    for (const auto* const url :
-         {"rediss://:a?ca_file=secret@127.0.0.1:1", "rediss+cluster://me:a?key_file=secret@127.0.0.1:1",
-          "rediss+sentinel://me:?ca_file=secret@127.0.0.1:1/m"}) {
-        try {
-            const server redis{url};
-            ADD_FAILURE() << "accepted " << url;
-        } catch (const std::system_error& error) {
-            const std::string text = error.what();
-            EXPECT_EQ(text.find("secret"), std::string::npos) << text;
-            EXPECT_NE(text.find("%3F"), std::string::npos) << text;
-        }
-    }
+    expect_refusal("rediss://:a?ca_file=secret@127.0.0.1:1", "%3F");
+    expect_refusal("rediss+cluster://me:a?key_file=secret@127.0.0.1:1", "%3F");
+    expect_refusal("rediss+sentinel://me:?ca_file=secret@127.0.0.1:1/m", "%3F");
     for (const std::string where : {"127.0.0.1:1", "[::1]", ":p@[::1]", "127.0.0.1:1/2"}) {
         EXPECT_NO_THROW(server{"rediss://" + where + "?server_name=a@b"}) << where;
     }

@@ -299,6 +299,11 @@ private:
     std::uint64_t received_ = 0;
 };
 
+/// Says that its master may be replaced, as a connection through sentinels does.
+struct moving_connection : scripted_connection {
+    static bool may_move() noexcept { return true; }
+};
+
 /// Does not count its commands, so a lock cannot tell which one a reply belongs to.
 struct uncounted_pipeline : scripted_pipeline {
     void sent() = delete;
