@@ -352,6 +352,19 @@ TEST_F(SharedLocksOfAGuest, a_writer_with_a_min_hold_is_released_without_time) {
     EXPECT_LE(number({"PTTL", "k"}), 30'000);
 }
 
+TEST_F(SharedLocksOfAGuest, a_writer_is_extended_and_adopted_without_time) {
+    read_write_lock first{guest, "k", ten_seconds};
+    read_write_lock second{guest, "k", {.ttl = 2h}};
+    change_rights("-time");
+    first.lock();
+    EXPECT_TRUE(first.extend(1h, ec)) << first.last_error();
+    EXPECT_GT(number({"PTTL", "k"}), 10'000);
+    EXPECT_TRUE(second.adopt(first.detach(), ec)) << second.last_error();
+    EXPECT_GT(number({"PTTL", "k"}), 3'600'000);
+    second.release(ec);
+    EXPECT_EQ(number({"EXISTS", "k"}), 0) << second.last_error();
+}
+
 TEST_F(SharedLocksOfAGuest, a_reader_hears_that_its_release_needs_time) {
     read_write_lock lasting{guest, "k", {.ttl = 1min, .min_hold = 30s}};
     lasting.lock_shared();

@@ -28,12 +28,12 @@ namespace distlock::protocol {
 inline constexpr char line_source[] = R"(
 local op, token, ms = ARGV[1], ARGV[2], tonumber(ARGV[3])
 local call, pcall_ = redis.call, redis.pcall
--- A writer may have got its lock without the right to TIME. Then `now` is nil, and its release does without.
-local time = (op == 'release' and pcall_ or call)('time')
+local fenced = ARGV[#ARGV] == 'fenced'
+-- A writer may have got its lock without the right to TIME. Then `now` is nil, and it is extended, adopted and released without.
+local time = ((op == 'ask' or fenced) and call or pcall_)('time')
 local us = time[1] and time[1] * 1000000 + time[2]
 local now = us and math.floor(us / 1000)
 local alone, any_token = math.huge, ('%x'):rep(32)
-local fenced = ARGV[#ARGV] == 'fenced'
 local step = (op == 'ask' and 3 or 1) + (fenced and 1 or 0)
 
 -- The lock that we are working on, its value, how many hold it, and whether we do. An exclusive holder is a string, its token, and counts as
@@ -312,6 +312,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "3e66cea50bc6ce961fbdfd36aaa25c956367159e"};
+inline constexpr script line_script{line_text.text(), "b3b314e925043c100e01db5ef68ca881e2530e9a"};
 
 } // namespace distlock::protocol
