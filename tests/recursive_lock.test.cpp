@@ -176,7 +176,7 @@ TEST_F(RecursiveLock, does_not_release_what_another_one_has_locked) {
 TEST_F(RecursiveLock, an_unknown_release_may_be_asked_for_again) {
     redis.expect(set(capture(token)));
     it.lock();
-    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s);
     EXPECT_EQ(it.release(ec), release_outcome::unknown);
     EXPECT_EQ(it.depth(), 0U);
     redis.expect(del(same_as(token))).answers(yes());

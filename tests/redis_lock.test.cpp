@@ -55,7 +55,7 @@ TEST_F(RedisLock, lock_guard) {
 TEST_F(RedisLock, case_69_a_guard_lets_the_bodys_exception_through_on_a_dead_server) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     redis.expect(set(capture(token)));
-    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s);
     try {
         const std::lock_guard guard{lock};
         throw 42;

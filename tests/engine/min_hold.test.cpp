@@ -79,9 +79,9 @@ TEST_F(MinHold, binds_the_same_handle_also_after_a_short_extension) {
 
 TEST_F(MinHold, an_owed_release_keeps_the_key_too) {
     acquire();
-    redis.expect(keep_for("2000", same_as(token))).fails(errc::unreachable);
+    redis.expect(keep_for("2000", same_as(token))).fails(errc::unreachable).after(200ms);
     EXPECT_EQ(lock.release(ec), release_outcome::unknown);
-    manual_clock::advance(500ms);
+    manual_clock::advance(300ms);
     redis.expect(keep_for("1500", same_as(token))).answers(yes());
     redis.expect(set(any())).answers(reply::nil());
     redis.expect(ask()).answers(held_for(1500));

@@ -141,11 +141,27 @@ TEST_F(Release, after_a_lost_reply_another_owner_means_nothing_if_the_lease_was_
 }
 
 TEST_F(Release, unreachable_is_unknown_and_names_the_reason_and_can_be_repeated) {
-    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s);
     EXPECT_EQ(lock.release(ec), release_outcome::unknown);
     EXPECT_EQ(ec, errc::unreachable);
     redis.expect(del(same_as(token))).answers(gone());
     EXPECT_EQ(lock.release(ec), release_outcome::expired) << "the first one was never sent";
+}
+
+TEST_F(Release, is_tried_again_if_the_transport_says_at_once_that_its_stream_was_closed) {
+    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).answers(gone());
+    EXPECT_EQ(lock.release(ec), release_outcome::expired) << "the first one was never sent";
+    EXPECT_FALSE(ec);
+}
+
+TEST_F(Release, a_second_try_without_a_reply_may_have_released_the_lock) {
+    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unknown_outcome);
+    EXPECT_EQ(lock.release(ec), release_outcome::unknown);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    redis.expect(del(same_as(token))).answers(gone());
+    EXPECT_EQ(lock.release(ec), release_outcome::released);
 }
 
 TEST_F(Release, refused_is_unknown_with_the_servers_words) {
@@ -197,7 +213,7 @@ TEST_F(Release, with_nothing_held_is_not_permitted) {
 TEST_F(Release, throws_the_servers_refusal_and_no_trouble_on_the_way) {
     redis.expect(del(same_as(token))).answers(reply::error("NOPERM this user has no permissions"));
     EXPECT_THROW(lock.release(), std::system_error);
-    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s);
     EXPECT_EQ(lock.release(), release_outcome::unknown);
     redis.expect(del(same_as(token))).answers(yes()); // from the destructor
 }
@@ -221,7 +237,7 @@ TEST_F(Release, unlock_waits_on_a_connection_that_cannot_pipeline) {
 }
 
 TEST_F(Release, what_unlock_could_not_release_is_owed) {
-    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s);
     lock.unlock();
     EXPECT_EQ(lock.last_release(), release_outcome::unknown);
     redis.expect(del(same_as(token))).answers(yes());
@@ -236,7 +252,7 @@ TEST_F(Release, what_unlock_could_not_release_is_owed) {
 TEST_F(Release, what_is_owed_of_an_extended_lease_is_owed_as_long_as_it_lasts) {
     redis.expect(extend_to("3600000", same_as(token))).answers(yes());
     ASSERT_TRUE(lock.extend(1h));
-    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s);
     lock.unlock();
     redis.expect(del(same_as(token))).fails(errc::unreachable);
     EXPECT_FALSE(lock.try_lock(ec));
@@ -269,7 +285,7 @@ TEST_F(Release, the_outcome_of_an_earlier_hold_is_none_of_this_one) {
     EXPECT_EQ(lock.release(), release_outcome::released);
     redis.expect(set(capture(token2)));
     lock.lock();
-    redis.expect(del(same_as(token2))).fails(errc::unreachable);
+    redis.expect(del(same_as(token2))).fails(errc::unreachable).after(1s);
     EXPECT_EQ(lock.release(ec), release_outcome::unknown);
     redis.expect(del(same_as(token2))).answers(yes()); // from the destructor
 }
@@ -310,6 +326,7 @@ TEST_F(Release, the_destructor_of_a_lock_on_a_dead_server_tries_no_more_than_nee
         scoped.lock();
         dead.expect(del(same_as(token2))).fails(errc::unreachable);
         dead.expect(del(same_as(token2))).fails(errc::unreachable);
+        dead.expect(del(same_as(token2))).fails(errc::unreachable); // as a debt
     }
     dead.expect_done();
     redis.expect(del(same_as(token))).answers(yes());

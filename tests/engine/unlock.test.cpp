@@ -105,7 +105,7 @@ TEST_F(Unlock, an_answer_lost_with_the_next_attempt_is_resolved_before_another) 
 
 TEST_F(Unlock, could_not_be_sent_is_tried_again_and_then_owed) {
     redis.expect(del(same_as(token))).fails(errc::unreachable);
-    redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s);
     lock.unlock();
     EXPECT_EQ(lock.last_release(), release_outcome::unknown);
     redis.expect(del(same_as(token))).answers(yes());
