@@ -19,6 +19,7 @@ namespace distlock {
 /// The stop token that `work` gets is stopped when `stop` is, and when the lease is lost. Give the lock a watchdog
 /// (watchdog.hpp). Without one the lease is not renewed, and its loss is noticed only when a member of the lock is called.
 /// If the stop comes while the grant is on its way, `work` begins with a token that is stopped already.
+/// An unlock() is no loss, so `work` would go on without the lock. To step down from observer::endangered(), request the stop.
 ///
 /// Returns true if `work` has run and the lease lasted until it was done. Returns false if a stop was requested before
 /// the lock was acquired, or if the lease was lost; lock.lost() says why, unless another thread has a process_lock
