@@ -62,7 +62,7 @@ TEST_F(RedisLock, case_69_a_guard_lets_the_bodys_exception_through_on_a_dead_ser
     } catch (int thrown) {
         EXPECT_EQ(thrown, 42);
     }
-    redis.expect(del(same_as(token))).fails(errc::unreachable); // from the destructor
+    redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s); // from the destructor
 }
 
 TEST_F(RedisLock, unique_lock_waits_as_long_as_it_is_told) {

@@ -503,6 +503,7 @@ TEST_F(Acquire, a_clean_up_that_is_not_confirmed_is_unknown_and_paid_before_the_
     EXPECT_FALSE(lock.try_lock(ec));
     EXPECT_EQ(ec, errc::unknown_outcome);
     redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unreachable);
     EXPECT_FALSE(lock.try_lock(ec));
     EXPECT_EQ(ec, errc::unreachable) << "never false in an outage, and this call has sent nothing";
     redis.expect(del(same_as(token))).times_out();
@@ -828,14 +829,17 @@ TEST_F(Acquire, unanswered_since_also_counts_the_release_of_an_earlier_attempt) 
 
 TEST_F(Acquire, an_old_token_is_released_again_if_the_stream_was_closed_while_it_was_idle) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
-    redis.expect(set(capture(token))).fails(errc::unknown_outcome);
-    redis.expect(del(same_as(token))).fails(errc::unreachable);
-    EXPECT_FALSE(lock.try_lock(ec));
-    redis.expect(del(same_as(token))).fails(errc::unknown_outcome);
-    redis.expect(del(same_as(token))).answers(gone());
-    redis.expect(set(capture(token)));
-    EXPECT_TRUE(lock.try_lock(ec)) << ec.message();
-    expect_release(token);
+    for (const auto report : {errc::unknown_outcome, errc::unreachable}) {
+        redis.expect(set(capture(token))).fails(errc::unknown_outcome);
+        redis.expect(del(same_as(token))).fails(errc::unreachable);
+        EXPECT_FALSE(lock.try_lock(ec));
+        redis.expect(del(same_as(token))).fails(report);
+        redis.expect(del(same_as(token))).answers(gone());
+        redis.expect(set(capture(token)));
+        EXPECT_TRUE(lock.try_lock(ec)) << ec.message();
+        expect_release(token);
+        lock.unlock();
+    }
 }
 
 TEST_F(Acquire, an_attempt_is_undone_after_the_error_of_a_proxy) {

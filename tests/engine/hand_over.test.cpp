@@ -211,6 +211,7 @@ TEST_F(HandOver, what_an_adopted_lease_leaves_behind_is_owed_for_as_long_as_the_
     EXPECT_TRUE(lock->adopt(given));
     manual_clock::advance(10s);
     redis.expect(del(given)).fails(errc::unreachable);
+    redis.expect(del(given)).fails(errc::unreachable);
     EXPECT_FALSE(lock->try_lock(ec));
     manual_clock::advance(1min);
     redis.expect(del(given)).answers(yes());

@@ -255,6 +255,7 @@ TEST_F(Release, what_is_owed_of_an_extended_lease_is_owed_as_long_as_it_lasts) {
     redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s);
     lock.unlock();
     redis.expect(del(same_as(token))).fails(errc::unreachable);
+    redis.expect(del(same_as(token))).fails(errc::unreachable);
     EXPECT_FALSE(lock.try_lock(ec));
     EXPECT_EQ(ec, errc::unreachable);
     manual_clock::advance(11s);

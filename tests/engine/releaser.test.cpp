@@ -241,6 +241,30 @@ TEST_F(Releaser, hands_its_debts_over_to_a_transport_that_takes_them) {
     EXPECT_FALSE(its.releaser.owing());
 }
 
+TEST_F(Releaser, repeats_a_release_that_was_not_sent_only_if_that_was_known_at_once_and_time_is_left) {
+    const auto calls_needed = [&](std::chrono::milliseconds takes, std::chrono::milliseconds left) {
+        releaser_over<scripted_connection> its;
+        its.redis.expect(del("t")).fails(errc::unreachable).after(takes);
+        its.redis.expect(del("t")).answers(yes());
+        int sends = 1;
+        while (its.releaser.send(manual_clock::now() + left, ec, text) != release_outcome::released && sends < 3) {
+            ++sends;
+        }
+        return sends;
+    };
+    EXPECT_EQ(calls_needed(99ms, 1s), 1);
+    EXPECT_EQ(calls_needed(100ms, 1s), 2);
+    EXPECT_EQ(calls_needed(49ms, 50ms), 1);
+    EXPECT_EQ(calls_needed(50ms, 50ms), 2);
+}
+
+TEST_F(Releaser, leaves_a_release_that_was_not_sent_to_a_transport_that_goes_on_trying) {
+    releaser_over<takes_releases> its;
+    its.redis.expect(del("t")).fails(errc::unreachable);
+    EXPECT_EQ(its.releaser.send(deadline, ec, text), release_outcome::unknown);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
 TEST_F(Releaser, a_repeated_release_brings_its_script_along_if_the_connection_cannot_repeat_it) {
     releaser_over<scripted_connection> its;
     std::string attempt = "t";
