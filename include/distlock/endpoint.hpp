@@ -148,11 +148,11 @@ inline endpoint parse_url(std::string_view url) {
         if (authority.empty()) {
             detail::refuse_url("the host is missing");
         }
-        // In a list of sentinels it would only show when the others fail.
-        if (authority.find_first_of(" \t\r\n") != authority.npos) {
-            detail::refuse_url("the host has a space or a line break in it");
-        }
         out.host = detail::percent_decoded(authority);
+        // In a list of sentinels it would only show when the others fail.
+        if (out.host.find_first_of(" \t\r\n#[]") != std::string::npos) {
+            detail::refuse_url("the host has a space, a line break, a # or a stray bracket in it");
+        }
         if (path.size() > 1) {
             out.database = detail::url_number(path.substr(1), 65535, bad_database);
         }
