@@ -104,7 +104,10 @@ public:
     basic_asio_lock(const basic_asio_lock&) = delete;
     basic_asio_lock& operator=(const basic_asio_lock&) = delete;
     /// Releases the lock if it is held. Does not wait.
-    ~basic_asio_lock() { work::release_soon(its_, true); }
+    ~basic_asio_lock() {
+        its_->server->on->remove_user();
+        work::release_soon(its_, true);
+    }
 
     // ---- acquiring
 
@@ -211,8 +214,10 @@ private:
                                     "construct " + detail::in_quotes(first_key(what...)) +
                                         ": the watchdog belongs to another asio_pool: use that of the lock's own"};
         }
-        return detail::make_on<state>(over.server_->on, over.server_, is_shared, std::move(options),
-                                      std::move(what)...);
+        const auto& on = over.server_->on;
+        auto made = detail::make_on<state>(on, over.server_, is_shared, std::move(options), std::move(what)...);
+        on->add_user();
+        return made;
     }
 
     static detail::wait_limit shared(detail::wait_limit limit) noexcept requires requires(Lock& lock) {

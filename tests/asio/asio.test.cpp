@@ -840,6 +840,42 @@ TEST_F(asio_shutdown_test, GivesAFarServerTimeToAnswer) {
     });
 }
 
+// With an observer, a lock's destructor waits for the answer to its release.
+TEST_F(asio_shutdown_test, SendsAllReleasesBeforeItWaitsForAnAnswer) {
+    struct : observer {
+        void released(std::string_view /*key*/, release_outcome /*outcome*/, duration /*held*/) override {
+            destroyed_at_first = std::min(destroyed_at_first, *destroyed);
+        }
+        const int* destroyed = nullptr;
+        int destroyed_at_first = 1000;
+    } watcher;
+    int held = 0;
+    int destroyed = 0;
+    watcher.destroyed = &destroyed;
+    std::optional<asio::io_context> own{std::in_place};
+    {
+        asio_pool over{*own, proxy.url_unix()};
+        const auto hold = [](std::unique_ptr<asio_lock> lock, int& count, int& gone) -> task {
+            const std::shared_ptr<void> at_end{nullptr, [&gone](void* /*nothing*/) { ++gone; }};
+            co_await lock->async_lock();
+            ++count;
+            co_await pause(1h);
+        };
+        for (int i = 0; i < 5; ++i) {
+            const lock_options how{.ttl = 1h, .observe = &watcher};
+            asio::co_spawn(*own, hold(std::make_unique<asio_lock>(over, "k" + std::to_string(i), how), held, destroyed),
+                           asio::detached);
+        }
+        while (held < 5) {
+            own->run_one();
+        }
+    }
+    proxy.on(test::at_command::release(), test::fault::delay_reply(1h));
+    own.reset();
+    EXPECT_EQ(watcher.destroyed_at_first, 5);
+    expect_no_keys();
+}
+
 TEST_F(asio_test, CopiesACallbackThatIsToBeUsedAgain) {
     int calls = 0;
     asio_lock lock{redis, "k"};

@@ -55,6 +55,12 @@ public:
         }
     }
 
+    /// Count the program's lock objects. At the end of the context, the destructor of the last one waits for the jobs of all.
+    /// @{
+    void add_user() noexcept { ++users_; }
+    void remove_user() noexcept { --users_; }
+    /// @}
+
     /// True in a forked child, where none of the fibers continues.
     bool is_parents() const noexcept { return !process_.is_current(); }
     /// True if the context is being destroyed, so that no thread runs it any more.
@@ -88,7 +94,9 @@ private:
     friend context_events<fibers>;
 
     void ask_for_turn() {
-        if (is_over_) {
+        if (is_over_ && users_ > 0) { // if each waited for its own answer, the time would last for a few
+            run_here(false);
+        } else if (is_over_) {
             go_on_alone();
         } else if (!has_turn_.exchange(true)) {
             post_turn();
@@ -185,8 +193,9 @@ private:
         constexpr std::chrono::microseconds moment{200};
         lease_clock::sleep_until(lease_clock::now() + moment);
     }
-    /// Runs the fibers until each waits or has done its job. Returns true if some still have a job.
-    bool run_here() {
+    /// Runs the fibers until each waits or has done its job. With `looks_again`, wakes them for the next call, and returns true if
+    /// some still have a job.
+    bool run_here(bool looks_again = true) {
         if (is_parents() || std::exchange(is_alone_, true)) {
             return false; // called by a fiber that has started or woken another one
         }
@@ -196,9 +205,11 @@ private:
         }
         bool is_busy = false;
         std::erase_if(working_, [](const fiber* each) { return !each->has_job_; });
-        for (auto* const each : working_) {
-            is_busy = is_busy || !each->is_resident;
-            each->call(); // so that it checks again what it waits for
+        if (looks_again) {
+            for (auto* const each : working_) {
+                is_busy = is_busy || !each->is_resident;
+                each->call(); // so that it checks again what it waits for
+            }
         }
         is_alone_ = false;
         return is_busy;
@@ -231,13 +242,14 @@ private:
     net::any_io_executor executor_;
     std::atomic<bool> has_turn_{false}; // a turn is running, or has been posted
     std::atomic<bool> is_over_{false};
+    std::atomic<std::size_t> users_{0};
     std::mutex mutex_;
     std::deque<std::function<void()>> jobs_;
     std::deque<fiber*> called_;
     bool prefers_jobs_ = false; // each time the other way, so that many waiters do not keep new jobs out
     std::vector<std::unique_ptr<fiber>> all_;
     std::vector<fiber*> idle_;
-    // At the end of the context: those that may have a job. Each lock's destructor looks at them.
+    // At the end of the context: those that may have a job.
     std::vector<fiber*> working_;
     std::stop_source end_;
     std::atomic<lease_clock::duration> farewell_{longest_farewell};
