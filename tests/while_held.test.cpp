@@ -78,6 +78,18 @@ TEST_F(WhileHeld, a_lost_lease_ends_the_work_and_is_told) {
     EXPECT_EQ(lock.lost(), loss_reason::expired);
 }
 
+TEST_F(WhileHeld, a_new_lease_does_not_hide_the_loss) {
+    expect_one_hold();
+    redis.expect(set(capture(token2)));
+    redis.expect(del(same_as(token2))).answers(yes());
+    EXPECT_FALSE(while_held(lock, {}, [&](const std::stop_token& /*over*/) {
+        manual_clock::advance(11s);
+        EXPECT_FALSE(lock.owns_lock());
+        lock.lock();
+    }));
+    EXPECT_FALSE(lock.owns_lock());
+}
+
 TEST_F(WhileHeld, does_not_run_when_a_stop_comes_first) {
     stop.request_stop();
     EXPECT_FALSE(while_held(lock, stop.get_token(), [](const std::stop_token&) { ADD_FAILURE() << "runs"; }));

@@ -22,8 +22,8 @@ namespace distlock {
 /// An unlock() is no loss, so `work` would go on without the lock. To step down from observer::endangered(), request the stop.
 ///
 /// Returns true if `work` has run and the lease lasted until it was done. Returns false if a stop was requested before
-/// the lock was acquired, or if the lease was lost; lock.lost() says why, unless another thread has a process_lock
-/// by then. Throws what lock.lock() and `work` throw.
+/// the lock was acquired, or if the lease was lost; lock.lost() says why, unless the lock has been acquired
+/// again. Throws what lock.lock() and `work` throw.
 template <class Lock, std::invocable<std::stop_token> Work>
 bool while_held(Lock& lock, const std::stop_token& stop, Work&& work) {
     if (stop.stop_requested()) { // an inner level of a recursive_lock would not look at it
@@ -41,9 +41,10 @@ bool while_held(Lock& lock, const std::stop_token& stop, Work&& work) {
     std::stop_source either;
     const auto end = [&either] { either.request_stop(); };
     const std::stop_callback on_stop{stop, end};
-    const std::stop_callback on_loss{lock.stop_token(), end};
+    const std::stop_token lost = lock.stop_token();
+    const std::stop_callback on_loss{lost, end};
     std::invoke(std::forward<Work>(work), either.get_token());
-    return lock.owns_lock();
+    return lock.owns_lock() && !lost.stop_requested(); // a callback may have locked again
 }
 
 } // namespace distlock
