@@ -536,6 +536,7 @@ TEST_F(ProcessLockBehindACommand, the_error_repeats_what_the_last_failure_said) 
                 ADD_FAILURE() << it.try_lock_for(50ms);
             } catch (const std::system_error& error) {
                 EXPECT_NE(std::string{error.what()}.find(reason), std::string::npos) << error.what();
+                EXPECT_EQ(error.code(), errc::refused);
             }
         }}.join();
     };

@@ -50,8 +50,9 @@ struct pass_options {
 ///
 /// In an outage, when lock() gives up in one thread, it also fails in the threads that have been waiting for this lock meanwhile. Behind a
 /// timed wait or one that is stopped, its give_up_after only begins when that wait has ended. A thread whose time runs out while another one
-/// asks in vain gets errc::unreachable, even if the server refuses that one: only that thread knows the reason. In the first three seconds of
-/// an outage it may get false instead, because a waiter hears from the server only every second or two.
+/// asks in vain gets errc::refused if a call has failed with that within the last second. Otherwise it gets errc::unreachable, even if the server
+/// refuses for now: only the thread that keeps asking knows that. In the first three seconds of an outage it may get false instead,
+/// because a waiter hears from the server only every second or two.
 ///
 /// The threads have one place in the server's line together. A thread that gives up leaves it to the next one that has a second left, or
 /// else to the one with most time. An observer is told how long they have waited together.
@@ -236,7 +237,7 @@ private:
             ec = errc::cancelled;
             complaint = "a stop was requested";
         } else if (is_outage) {
-            return fail_like_others(errc::unreachable, ec, why);
+            return fail_like_others(outages_.cause(), ec, why);
         }
         if (ec && why != nullptr) {
             *why = detail::in_quotes(key()) + ": " + complaint;

@@ -63,6 +63,20 @@ TEST_F(Outages, may_consist_of_several_calls_but_not_of_one_that_failed_long_ago
     EXPECT_TRUE(it.describe().starts_with("name: "));
 }
 
+TEST_F(Outages, are_refusals_for_a_second_after_a_call_was_refused) {
+    EXPECT_EQ(it.cause(), errc::unreachable);
+    it.note(clock::now(), false, errc::refused, "no");
+    manual_clock::advance(999ms);
+    EXPECT_EQ(it.cause(), errc::refused);
+    manual_clock::advance(1ms);
+    EXPECT_EQ(it.cause(), errc::unreachable);
+    for (const auto next : {std::error_code{}, make_error_code(errc::unknown_outcome)}) {
+        it.note(clock::now(), false, errc::refused, "no");
+        it.note(clock::now(), false, next, {});
+        EXPECT_EQ(it.cause(), errc::unreachable);
+    }
+}
+
 TEST_F(Outages, go_on_if_the_next_call_gets_no_answer_either) {
     it.note(clock::now(), false, errc::unreachable, "first");
     manual_clock::advance(3s);

@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/exchange_time.hpp"
+#include "distlock/error.hpp"
 
 #include <algorithm>
 #include <atomic>
@@ -39,6 +40,7 @@ public:
             failing_since_ = std::min(asked, failing_since_.load());
             failed_at_ = Clock::now(); // last, because it tells covers_wait() that this failure is noted
             why_ = std::move(why);
+            was_refused_ = ec == errc::refused;
             if (was_patient) {
                 error_ = ec;
                 ++count_;
@@ -56,6 +58,7 @@ public:
             failing_since_ = is_soon_after_failure(since) ? std::min(since, failing_since_.load()) : since;
             failed_at_ = Clock::now();
             why_ = std::move(why);
+            was_refused_ = false;
         } else if (Clock::now() - asked >= certain_outage) {
             failing_since_ = time_point::max();
         }
@@ -73,6 +76,13 @@ public:
     /// True if a call has given up since count() was `before`, and the server has not answered after that.
     bool has_given_up_since(std::uint64_t before) const noexcept {
         return count_ != before && failing_since_.load() != time_point::max();
+    }
+
+    /// Returns the error for a wait that an outage has covered. The reason of a call that is still under way is not known.
+    errc cause() {
+        const std::lock_guard guard{monitor_};
+        const bool is_refused = was_refused_ && failing_since_.load() != time_point::max();
+        return is_refused && is_soon_after_failure(Clock::now()) ? errc::refused : errc::unreachable;
     }
 
     /// Names the key, the server and, if the last call has failed, the reason.
@@ -147,8 +157,9 @@ private:
     // All calls between these two times have failed.
     std::atomic<time_point> failing_since_{time_point::max()};
     std::atomic<time_point> failed_at_{time_point{}};
-    typename Clock::monitor monitor_; // for the two members below
+    typename Clock::monitor monitor_; // for the members below
     std::error_code error_;
+    bool was_refused_ = false; // the last failed call
     std::string why_;
 };
 
