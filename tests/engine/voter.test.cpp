@@ -133,9 +133,11 @@ TEST_F(Voter, tells_a_refused_login_from_a_master_that_is_down) {
     master.is_down = true;
     EXPECT_EQ(ask(acquire), state::not_sent);
     EXPECT_EQ(vote.why, "broken");
-    master.trouble = "WRONGPASS";
-    EXPECT_EQ(ask(acquire), state::refused);
-    EXPECT_EQ(vote.answer, reply::error("WRONGPASS"));
+    for (const auto* const refusal : {"WRONGPASS", "READONLY is its answer to a release"}) {
+        master.trouble = refusal;
+        EXPECT_EQ(ask(acquire), state::refused);
+        EXPECT_EQ(vote.answer, reply::error(refusal));
+    }
     master.is_down = false;
     master.connects_in(1ms);
     EXPECT_EQ(ask(acquire), state::to_be_asked) << "the next login may succeed";
@@ -355,6 +357,17 @@ TEST_F(Voter, entrusts_no_release_to_a_node_of_a_cluster_that_does_not_serve_the
     }
     EXPECT_EQ(trusty.entrusted, 0);
     EXPECT_FALSE(other.may_hold());
+}
+
+TEST_F(Voter, holds_nothing_after_it_has_refused_an_acquire_for_now) {
+    entrusting_master trusty;
+    detail::voter<entrusting_master, manual_clock> other{trusty, vote, patience};
+    for (const auto& [error, may_hold] : {std::pair{"ERR Error running script", true}, {"LOADING the data", false}}) {
+        trusty.answers(reply::error(error));
+        other.begin(acquire);
+        other.go_on(acquire);
+        EXPECT_EQ(other.may_hold(), may_hold) << error;
+    }
 }
 
 TEST_F(Voter, entrusts_a_release_if_the_master_has_forbidden_the_key_after_granting_it) {

@@ -292,7 +292,8 @@ private:
     void cannot_send(vote::state what) {
         taught_.clear();
         vote_.become(what, trouble());
-        if (what == vote::state::not_sent && protocol::refuses_login(vote_.why)) {
+        const bool has_refused = protocol::refuses_login(vote_.why) || !protocol::temporary_code(vote_.why).empty();
+        if (what == vote::state::not_sent && has_refused) {
             vote_.is = vote::state::refused;
             vote_.answer = reply::error(vote_.why);
         }
@@ -384,7 +385,8 @@ private:
                 conn_.drop();
             }
             vote_.become(vote::state::refused, answer->text());
-            if (entrusts && is_forbidden_ && protocol::redlock::grants(command)) { // see begin()
+            const bool has_not_run = is_forbidden_ || !protocol::temporary_code(answer->text()).empty();
+            if (entrusts && has_not_run && protocol::redlock::grants(command)) { // see begin()
                 vote_.may_hold = false;
             }
         } else {
