@@ -44,12 +44,12 @@ public:
     }
 
     /// While replicas are missing, some waiter is nearly always in WAIT, and if that one dies, the key stays. So after a count that was too small,
-    /// a grant is first cut to the lease that this returns. It gets its ttl back when the replicas have confirmed that.
+    /// a grant is only for the lease that this returns. It gets its ttl when the replicas have confirmed that.
     std::optional<std::chrono::milliseconds> brief_lease() {
         const auto brief = std::chrono::ceil<std::chrono::milliseconds>(longest() + std::chrono::seconds{1} +
                                                                         round_trips * server_.latest_answer());
         const bool is_worth_it =
-            server_.lacked_replicas() && brief <= options_.ttl / 2; // the ttl has to cover two counts
+            wanted() && server_.lacked_replicas() && brief <= options_.ttl / 2; // the ttl has to cover two counts
         return is_worth_it ? std::optional{brief} : std::nullopt;
     }
 
