@@ -24,7 +24,7 @@ protected:
     std::vector<word> grant(std::string_view ttl) {
         const word same_kind{std::string{ttl},
                              [ttl](std::string_view got) { return (got == whole) == (ttl == whole); }};
-        return {"SET", "k", capture(token), "NX", "PX", same_kind};
+        return set(capture(token), same_kind);
     }
     auto& expect_wait(const char* ttl) {
         redis.expect(extension(ttl)).answers(yes()).after(1ms);
@@ -96,7 +96,7 @@ TEST_F(ReplicaCount, is_asked_for_only_once_if_the_ttl_is_too_short_for_two) {
 TEST_F(ReplicaCount, that_stays_too_small_ends_a_wait_even_if_the_lock_is_busy_in_between) {
     for (int turn = 0; turn < 3; ++turn) {
         if (turn > 0) {
-            redis.expect_any("SET").answers(reply::nil()).after(6s);
+            redis.expect(grant(brief)).answers(reply::nil()).after(6s);
             redis.expect(ask()).answers(held_for(60'000));
         }
         expect_grant_and_wait(turn == 0 ? whole : brief).answers(reply::integer(0));
@@ -114,7 +114,7 @@ TEST_F(ReplicaCount, that_stays_too_small_is_an_outage_until_the_lock_is_busy) {
         expect_grant_and_wait(ttl).answers(reply::integer(0)).meanwhile(look);
         redis.expect(del(any())).answers(yes());
     }
-    redis.expect_any("SET").answers(reply::nil());
+    redis.expect(grant(brief)).answers(reply::nil());
     redis.expect(ask()).answers(held_for(60'000)).meanwhile(look);
     expect_grant_and_wait(brief).answers(reply::integer(1));
     expect_wait(whole).answers(reply::integer(1));
@@ -127,10 +127,10 @@ TEST_F(ReplicaCount, answers_that_come_too_late_end_a_wait_in_the_same_way) {
     pipelined_lock hasty{redis, "k", {.ttl = 90ms}};
     for (int turn = 0; turn < 3; ++turn) {
         if (turn > 0) {
-            redis.expect_any("SET").answers(reply::nil()).after(6s);
+            redis.expect(set(any(), "90")).answers(reply::nil()).after(6s);
             redis.expect(ask()).answers(held_for(60'000));
         }
-        redis.expect_any("SET").after(100ms);
+        redis.expect(set(any(), "90")).after(100ms);
         redis.expect(del(any())).answers(yes()).after(80ms);
     }
     hasty.lock(ec);
@@ -196,7 +196,7 @@ TEST_F(ReplicaCountAside, is_not_asked_for_between_two_turns) {
         expect_grant_and_extension(ttl).answers(yes());
         conn.expect(wait()).answers(reply::integer(0));
         conn.expect(del(same_as(token))).answers(yes());
-        conn.expect_any("SET").answers(reply::nil()).after(6s);
+        conn.expect(grant(brief)).answers(reply::nil()).after(6s);
         conn.expect(ask()).answers(held_for(60'000));
     }
     expect_grant_and_extension(brief_at_this_distance).answers(yes());
@@ -231,7 +231,7 @@ TEST_F(ReplicaCountAside, without_a_reply_is_tried_once_more_with_a_new_grant) {
 TEST_F(ReplicaCountAside, that_is_never_answered_ends_a_wait_even_if_the_lock_is_busy_in_between) {
     for (int turn = 0; turn < 3; ++turn) {
         if (turn > 0) {
-            conn.expect_any("SET").answers(reply::nil()).after(6s);
+            conn.expect(grant(whole)).answers(reply::nil()).after(6s);
             conn.expect(ask()).answers(held_for(60'000));
         }
         expect_grant_and_extension().fails(errc::unknown_outcome);

@@ -38,7 +38,7 @@ using pipelined_lock = plain_lock<scripted_pipeline>;
 
 inline std::string sha1_of(const protocol::script& code) { return std::string{code.sha1}; }
 
-inline std::vector<word> set(word token, std::string ttl = "10000") {
+inline std::vector<word> set(word token, word ttl = "10000") {
     return {"SET", "k", std::move(token), "NX", "PX", std::move(ttl)};
 }
 inline std::vector<word> by_sha1(const protocol::script& code, word token) {

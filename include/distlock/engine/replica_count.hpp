@@ -33,8 +33,9 @@ public:
     /// False for a transport that waits for each reply. It might reconnect between the extension and WAIT, and we would not notice.
     static constexpr bool is_possible = exchange<Conn>::pipelined;
 
-    replica_count(exchange<Conn>& server, const lock_options& options) noexcept
+    replica_count(exchange<Conn>& server, const std::string& key, const lock_options& options) noexcept
         : server_{server}
+        , key_{key}
         , options_{options} {}
 
     bool wanted() const noexcept { return is_possible && options_.replicas > 0; }
@@ -49,7 +50,7 @@ public:
         const auto brief = std::chrono::ceil<std::chrono::milliseconds>(longest() + std::chrono::seconds{1} +
                                                                         round_trips * server_.latest_answer());
         const bool is_worth_it =
-            wanted() && server_.lacked_replicas() && brief <= options_.ttl / 2; // the ttl has to cover two counts
+            wanted() && server_.lacked_replicas(key_) && brief <= options_.ttl / 2; // the ttl has to cover two counts
         return is_worth_it ? std::optional{brief} : std::nullopt;
     }
 
@@ -66,7 +67,7 @@ public:
             const auto changed =
                 server_.execute_and_wait(change, question, longest(), answer, std::max(useful, enough), ec);
             if (!ec && answer.is_integer()) {
-                server_.note_lack_of_replicas(!is_enough(answer));
+                server_.note_lack_of_replicas(key_, !is_enough(answer));
             }
             if (!answer.is_error()) {
                 answer = reply::integer(std::max<std::int64_t>(answer.as_integer(), 0));
@@ -89,6 +90,7 @@ private:
     static constexpr int round_trips = 8;
 
     exchange<Conn>& server_;
+    const std::string& key_;
     const lock_options& options_;
 };
 

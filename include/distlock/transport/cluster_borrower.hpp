@@ -170,6 +170,11 @@ public:
 
     /// See borrower.
     crowds<Clock>& waiting() { return here().waiting; }
+    /// The same for the key's master by the present map, because each shard has replicas of its own. No I/O.
+    crowds<Clock>& waiting_at_server_of(std::string_view key) {
+        const auto* const master = here().last_master_of(slot_of(key));
+        return master != nullptr ? at(*master).waiting() : waiting();
+    }
 
     /// Ends the stream to the node that was asked last; the next command asks for the slot map.
     void drop() {
