@@ -39,7 +39,7 @@ private:
             each->finish(limit);
         }
         // They take turns, so one that hangs delays no other one.
-        const auto run = [](const auto& each) { return each->run_here(); };
+        const auto run = [](const auto& each) { return each->run_here() && each->wake_all(); };
         while (lease_clock::now() < limit && std::ranges::count_if(all, run) > 0) {
             Fibers::pause();
         }

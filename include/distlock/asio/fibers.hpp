@@ -95,7 +95,7 @@ private:
 
     void ask_for_turn() {
         if (is_over_ && users_ > 0) { // if each waited for its own answer, the time would last for a few
-            run_here(false);
+            run_here();
         } else if (is_over_) {
             go_on_alone();
         } else if (!has_turn_.exchange(true)) {
@@ -193,31 +193,32 @@ private:
         constexpr std::chrono::microseconds moment{200};
         lease_clock::sleep_until(lease_clock::now() + moment);
     }
-    /// Runs the fibers until each waits or has done its job. With `looks_again`, wakes them for the next call, and returns true if
-    /// some still have a job.
-    bool run_here(bool looks_again = true) {
+    /// Runs the fibers until each waits or has done its job. Returns false if it is called by a fiber that has started or woken another one.
+    bool run_here() {
         if (is_parents() || std::exchange(is_alone_, true)) {
-            return false; // called by a fiber that has started or woken another one
+            return false;
         }
         const auto self =
             shared_from_this(); // else a fiber may drop the last reference, and free the stack that it runs on
         while (run_next()) {
         }
-        bool is_busy = false;
+        is_alone_ = false;
+        return true;
+    }
+    /// Makes each fiber with a job check what it waits for, in the next run_here(). Returns true if one of those jobs is going to end.
+    bool wake_all() {
         std::erase_if(working_, [](const fiber* each) { return !each->has_job_; });
-        if (looks_again) {
-            for (auto* const each : working_) {
-                is_busy = is_busy || !each->is_resident;
-                each->call(); // so that it checks again what it waits for
-            }
+        is_alone_ = true; // or each call would run its fiber at once
+        for (auto* const each : working_) {
+            each->call();
         }
         is_alone_ = false;
-        return is_busy;
+        return std::ranges::any_of(working_, [](const fiber* each) { return !each->is_resident; });
     }
     void go_on_alone() {
         constexpr std::chrono::hours longest{24};
         const auto self = shared_from_this();
-        while (skipped_ < longest && run_here()) {
+        while (skipped_ < longest && run_here() && wake_all()) {
             if (lease_clock::now() < farewell_ends_) {
                 pause();
             } else {
