@@ -133,7 +133,7 @@ TEST_F(Voter, tells_a_refused_login_from_a_master_that_is_down) {
     master.is_down = true;
     EXPECT_EQ(ask(acquire), state::not_sent);
     EXPECT_EQ(vote.why, "broken");
-    for (const auto* const refusal : {"WRONGPASS", "READONLY is its answer to a release"}) {
+    for (const auto* const refusal : {"WRONGPASS", "READONLY (in answer to a release)"}) {
         master.trouble = refusal;
         EXPECT_EQ(ask(acquire), state::refused);
         EXPECT_EQ(vote.answer, reply::error(refusal));

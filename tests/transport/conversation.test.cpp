@@ -344,7 +344,7 @@ TEST_F(Conversation, is_not_ready_for_a_quorum_until_a_refused_release_is_carrie
     wait(ask_to_release());
     there.answer = [](const argv&) { return ":1\r\n"; };
     EXPECT_EQ(with->ready({}), readiness::no);
-    EXPECT_EQ(with->last_error(), "LOADING is its answer to a release");
+    EXPECT_EQ(with->last_error(), "LOADING (in answer to a release)");
     waiting_clock::time += 101ms;
     EXPECT_EQ(with->ready({}), readiness::now);
 }
@@ -359,7 +359,7 @@ TEST_F(Conversation, is_not_ready_for_a_quorum_while_a_proxy_cannot_deliver_over
     }
     there.answer = [](const argv&) { return ":1\r\n"; };
     EXPECT_EQ(with->ready({}), readiness::no);
-    EXPECT_EQ(with->last_error(), "the error of a proxy is its answer to a release");
+    EXPECT_EQ(with->last_error(), "an error from a proxy (in answer to a release)");
     waiting_clock::time += 101ms;
     EXPECT_EQ(with->ready({}), readiness::now);
 }

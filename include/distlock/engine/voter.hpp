@@ -292,8 +292,7 @@ private:
     void cannot_send(vote::state what) {
         taught_.clear();
         vote_.become(what, trouble());
-        const bool has_refused = protocol::refuses_login(vote_.why) || !protocol::temporary_code(vote_.why).empty();
-        if (what == vote::state::not_sent && has_refused) {
+        if (what == vote::state::not_sent && protocol::is_refusal(vote_.why)) {
             vote_.is = vote::state::refused;
             vote_.answer = reply::error(vote_.why);
         }

@@ -160,7 +160,7 @@ public:
             // A proxy's other shards may be well, so its errors only count once the releases pile up.
             constexpr std::size_t many = 1000;
             if (protocol::is_from_a_proxy(whose->coming) && refused_.size() + asked_.size() + unsent_.size() >= many) {
-                refusal_ = "the error of a proxy";
+                refusal_ = "an error from a proxy";
             }
             whose->lacks_a_right = whose->coming.is_error() && protocol::lacks_a_right(whose->coming.text());
             if (whose->lacks_a_right) {
