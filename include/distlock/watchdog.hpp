@@ -77,6 +77,12 @@ public:
     std::unique_ptr<renewal_registration> make_registration(const detail::watched_lease& lease) override {
         return std::make_unique<registration>(*this, lease);
     }
+    /// Used by the Asio locks, whose pool always has a watchdog. Repeats the releases that fail on its connection within `ttl`.
+    void look_after_releases(lease_clock::duration ttl) {
+        if (auto* const mine = core_.load(); mine->process.is_current()) {
+            mine->rounds.look_after_releases(ttl);
+        }
+    }
     /// Used by the locks.
     bool is_on_event_loop() const noexcept override { return detail::is_event_loop<Clock>; }
     /// Used by the locks.

@@ -1148,12 +1148,14 @@ TEST_F(asio_test, TellsOfALostLease) {
     expect_no_keys();
 }
 
-TEST_F(asio_test, ItsWatchdogRepeatsALostReleaseAndUndoesALostAttempt) {
+TEST_F(asio_test, RepeatsALostReleaseAndUndoesALostAttemptWithOrWithoutAWatchdog) {
     const auto silent = test::fault::then::silence;
-    for (const auto& where : std::vector<asio::any_io_executor>{io.get_executor(), asio::make_strand(io)}) {
+    const std::vector<std::pair<asio::any_io_executor, bool>> cases{
+        {io.get_executor(), true}, {asio::make_strand(io), true}, {io.get_executor(), false}};
+    for (const auto& [where, is_watched] : cases) {
         test::fault_proxy proxy{server()};
         asio_pool far{where, proxy.url_unix(), {.command_timeout = 200ms}};
-        asio_lock lock{far, "k", {.ttl = 10min, .watchdog = far.watchdog()}};
+        asio_lock lock{far, "k", {.ttl = 10min, .watchdog = is_watched ? far.watchdog() : nullptr}};
         const auto is_freed = [&]() -> task {
             const auto is_free = [&] { return !has("k"); };
             const auto first = co_await (until(is_free) || pause(test::patience));

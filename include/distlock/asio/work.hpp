@@ -71,6 +71,7 @@ struct asio_state {
     asio_state(std::shared_ptr<server_type> over, bool is_for_several, const lock_options& options, What... what)
         : server{std::move(over)}
         , is_shared{is_for_several}
+        , ttl{options.ttl}
         , gives_up_after{options.give_up_after}
         , asks_for{kind_of(options, (std::is_same_v<What, std::vector<std::string>> || ...))}
         , keys{(text_of(what) + ...) + (options.fenced ? " and their counters" : "")}
@@ -85,10 +86,10 @@ struct asio_state {
     /// server, a replica_timeout shorter than the way to the replicas, and a cluster refuses several keys while it moves their slot.
     static std::string kind_of(const lock_options& options, bool has_several_keys) {
         constexpr std::chrono::milliseconds always_enough{2048};
-        const auto ttl = std::bit_floor(static_cast<unsigned>(std::min(options.ttl, always_enough).count()));
+        const auto about_ttl = std::bit_floor(static_cast<unsigned>(std::min(options.ttl, always_enough).count()));
         const auto replica_timeout = options.replicas > 0 ? options.replica_timeout.count() : 0;
         return text_of(options.replicas) + text_of(replica_timeout) + text_of(options.give_up_after.count()) +
-               text_of(ttl) + (has_several_keys ? '+' : ' ');
+               text_of(about_ttl) + (has_several_keys ? '+' : ' ');
     }
 
     static std::string text_of(std::int64_t number) { return ' ' + std::to_string(number); }
@@ -103,6 +104,7 @@ struct asio_state {
 
     const std::shared_ptr<server_type> server;
     const bool is_shared; // several owners can hold the lock at once
+    const std::chrono::milliseconds ttl;
     const std::chrono::milliseconds gives_up_after;
     std::string asks_for;   // its kind, and the first key
     const std::string keys; // all of them
@@ -251,6 +253,7 @@ private:
     static void release(state& its, std::uint64_t known) {
         its.attempts == known ? its.lock.unlock() : its.lock.give_back();
         its.lease.notify_all();
+        its.server->dog->look_after_releases(its.ttl);
     }
 
     /// Gives back the lease of this attempt, which the program has cancelled. Ends the turn.
@@ -284,6 +287,9 @@ private:
         }
         const bool has_it = its->lock.owns_lock() && !met.ec;
         const bool is_new = has_it && !had_it;
+        if (!has_it) { // a release or an undo may be left to the connection
+            its->server->dog->look_after_releases(its->ttl);
+        }
         const auto attempt = its->attempts.load();
         if (is_new) {
             op.undo_with([which = std::weak_ptr<state>{its}, attempt] {
