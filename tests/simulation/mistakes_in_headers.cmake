@@ -145,7 +145,7 @@ mistake(old_stream_is_not_ended redis_lock transport/session.hpp "old_ = std::mo
 mistake(moved_is_busy redis_lock_over_a_cluster transport/cluster_borrower.hpp
         "            if (const auto said = ec ? std::nullopt : redirection(answer, *to)) {"
         "            if (PLANTED(moved_is_busy) && !ec && redirection(answer, *to)) { return reply::nil(); }\n@TEXT@")
-mistake(unanswered_release_is_done redis_lock_over_a_cluster transport/cluster_releases.hpp "        is_empty_ = false;"
+mistake(unanswered_release_is_done redis_lock_over_a_cluster transport/cluster_releases.hpp "        if (is_silent) {"
         "        if (PLANTED(unanswered_release_is_done)) { releases_.clear(); return; }\n@TEXT@")
 mistake(demoted_master_is_kept redis_lock_over_sentinels engine/exchange.hpp "if (!ec && has_remedy(answer, protocol::remedy::reconnect)) {"
         "if (!ec && !PLANTED(demoted_master_is_kept) && has_remedy(answer, protocol::remedy::reconnect)) {")

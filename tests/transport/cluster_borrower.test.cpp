@@ -969,6 +969,193 @@ TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed)
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
 }
 
+/// Node 0 has carried out a release, which its replica may lack.
+class ClusterAfterRelease : public ClusterBorrower {
+protected:
+    using keys = std::vector<std::string>;
+
+    ClusterAfterRelease() { release("k"); }
+
+    void release(const std::string& key) {
+        lock.entrust(std::array<std::string_view, 2>{"DEL", key}, no_deadline, ec);
+        EXPECT_TRUE(lock.receive(no_deadline, ec).is_integer(1));
+    }
+    /// Does what a watchdog does.
+    void watch_for(lease_clock::duration time) {
+        for (const auto end = test::waiting_clock::time + time; test::waiting_clock::time < end;) {
+            test::waiting_clock::time += lock.settle_releases(test::waiting_clock::time + 250ms) ? 500ms : 100ms;
+        }
+    }
+    void hand_over_to(int next) {
+        servers.at(static_cast<std::size_t>(std::exchange(master, next))).answer = [this](const test::resp::argv&) {
+            return "-MOVED 7629 n:" + std::to_string(master) + "\r\n";
+        };
+    }
+    /// Node 5 gets all others.
+    void leave_only_slot_0() {
+        for (auto& each : servers) {
+            each.answer = [is_old = &each == servers.data()](const test::resp::argv& words) {
+                return words[0] == "CLUSTER" ? "*2\r\n*3\r\n:0\r\n:0\r\n*2\r\n$1\r\nn\r\n:0\r\n"
+                                               "*3\r\n:1\r\n:16383\r\n*2\r\n$1\r\nn\r\n:5\r\n"
+                       : is_old              ? "-MOVED 7629 n:5\r\n"
+                                             : ":1\r\n";
+            };
+        }
+    }
+    std::ptrdiff_t checks() const {
+        return std::ranges::count(servers[0].heard, test::resp::argv{"DEL", "k:distlock.check{k}"});
+    }
+    /// Leaves out the checks.
+    keys keys_sent_to(std::size_t node, std::string_view command) const {
+        keys found;
+        for (const auto& each : servers.at(node).heard) {
+            if (each[0] == command && each[1].find(":distlock.check") == std::string::npos) {
+                found.push_back(each[1]);
+            }
+        }
+        return found;
+    }
+};
+
+TEST_F(ClusterAfterRelease, the_next_master_gets_the_newest_release_first_and_before_any_command) {
+    release("newer");
+    servers[0].is_down = true;
+    master = 5;
+    lock.drop();
+    lock.execute(std::array<std::string_view, 2>{"DEL", "command"}, no_deadline, ec);
+    EXPECT_EQ(keys_sent_to(5, "DEL"), (keys{"newer", "k", "command"}));
+}
+
+TEST_F(ClusterAfterRelease, one_command_that_the_old_master_redirects_is_enough) {
+    hand_over_to(5);
+    lock.execute(std::array<std::string_view, 2>{"DEL", "command"}, no_deadline, ec);
+    EXPECT_EQ(keys_sent_to(5, "DEL"), (keys{"k", "command"}));
+}
+
+TEST_F(ClusterAfterRelease, a_watchdog_notices_that_the_master_has_handed_over) {
+    hand_over_to(4);
+    watch_for(1500ms);
+    EXPECT_EQ(keys_sent_to(4, "DEL"), keys{"k"});
+    hand_over_to(5);
+    watch_for(1500ms);
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"k"});
+}
+
+TEST_F(ClusterAfterRelease, a_watchdog_waits_for_as_long_as_a_silent_master_is_not_replaced) {
+    servers[0].is_silent = true;
+    watch_for(2min);
+    master = 5;
+    watch_for(2s);
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"k"});
+}
+
+TEST_F(ClusterAfterRelease, a_master_that_stays_is_checked_twice_a_second_for_a_minute) {
+    watch_for(2min);
+    EXPECT_GE(checks(), 119);
+    EXPECT_LE(checks(), 122);
+    lock.doubt_master();
+    lock.execute(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec);
+    EXPECT_EQ(keys_sent_to(0, "DEL"), keys{"k"});
+}
+
+TEST_F(ClusterAfterRelease, a_master_that_is_cut_off_but_allows_reads_fails_the_check) {
+    servers[0].answer = [](const test::resp::argv& words) {
+        return words[0] == "PTTL" ? ":-2\r\n" : "-CLUSTERDOWN The cluster is down and only accepts read commands\r\n";
+    };
+    master = 5;
+    watch_for(1500ms);
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"k"});
+}
+
+TEST_F(ClusterAfterRelease, a_lock_without_side_keys_is_only_read_and_only_if_there_is_no_other) {
+    test::waiting_clock::time += 30s;
+    release("a}b");
+    watch_for(20s);
+    EXPECT_GT(checks(), 0);
+    EXPECT_EQ(keys_sent_to(0, "PTTL"), keys{});
+    watch_for(20s);
+    EXPECT_FALSE(keys_sent_to(0, "PTTL").empty());
+    EXPECT_EQ(keys_sent_to(0, "DEL"), (keys{"k", "a}b"}));
+}
+
+TEST_F(ClusterAfterRelease, a_slot_that_its_master_has_moved_gets_no_repetitions) {
+    leave_only_slot_0();
+    lock.execute(std::array<std::string_view, 2>{"DEL", "command"}, no_deadline, ec);
+    watch_for(2min);
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"command"});
+    EXPECT_LE(checks(), 122) << "they end after a minute";
+}
+
+// A node that imports a slot goes on naming the dead master for that one.
+TEST_F(ClusterAfterRelease, a_map_that_leaves_the_old_master_a_slot_only_puts_the_repetitions_off) {
+    const auto true_answer = servers[5].answer;
+    leave_only_slot_0();
+    lock.execute(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec);
+    master = 5;
+    for (auto& each : servers) {
+        each.answer = true_answer;
+    }
+    servers[0].is_silent = true;
+    watch_for(3s);
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"k"});
+}
+
+// If EVALSHA is forbidden, each brings its text.
+TEST_F(ClusterAfterRelease, a_portion_has_few_releases_with_a_long_script) {
+    for (int i = 0; i < 100; ++i) {
+        lock.entrust(std::array<std::string_view, 4>{"EVAL", protocol::line_script.text, "1", "k"}, no_deadline, ec);
+    }
+    servers[5].delay = 10ms;
+    master = 5;
+    lock.doubt_master();
+    lock.execute(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec);
+    const auto sent = keys_sent_to(5, "EVAL").size() + keys_sent_to(5, "EVALSHA").size();
+    EXPECT_GE(sent, 10U);
+    EXPECT_LE(sent * protocol::line_script.text.size(), 140'000U);
+}
+
+TEST_F(ClusterAfterRelease, a_command_waits_for_one_portion_of_the_repetitions) {
+    for (int i = 0; i < 100; ++i) {
+        release(std::string(4000, 'k') + std::to_string(i));
+    }
+    servers[5].delay = 10ms;
+    master = 5;
+    lock.doubt_master();
+    lock.execute(std::array<std::string_view, 2>{"DEL", "command"}, no_deadline, ec);
+    const auto sent = keys_sent_to(5, "DEL");
+    EXPECT_EQ(std::ranges::find(sent, "command") - sent.begin(), 4);
+    watch_for(5s);
+    EXPECT_EQ(keys_sent_to(5, "DEL").size(), 102U);
+}
+
+TEST_F(ClusterAfterRelease, a_user_without_the_right_to_check_causes_no_search_for_the_map) {
+    servers[0].answer = [](const test::resp::argv&) {
+        return "-NOPERM this user has no permissions to run the 'del' command\r\n";
+    };
+    const auto searches = [this] {
+        std::size_t count = 0;
+        for (std::size_t node = 0; node < servers.size(); ++node) {
+            count += keys_sent_to(node, "CLUSTER").size();
+        }
+        return count;
+    };
+    const auto before = searches();
+    watch_for(5s);
+    EXPECT_GT(checks(), 0);
+    EXPECT_EQ(searches(), before);
+}
+
+TEST_F(ClusterAfterRelease, only_the_latest_thousand_are_repeated) {
+    for (int i = 0; i < 1000; ++i) {
+        release(std::to_string(i));
+    }
+    hand_over_to(5);
+    watch_for(5s);
+    const auto repeated = keys_sent_to(5, "DEL");
+    ASSERT_EQ(repeated.size(), 1000U);
+    EXPECT_EQ(repeated.back(), "0");
+}
+
 TEST(ClusterConnection, refuses_a_unix_socket_as_a_seed) {
     EXPECT_THROW(cluster_connection{std::vector<std::string>{"unix:///nowhere"}}, std::system_error);
 }

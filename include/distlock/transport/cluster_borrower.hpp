@@ -111,6 +111,8 @@ public:
         if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
             // A master that fails at once costs the next release nothing, and may be back by then.
             here().keep(argv, last_slot_, attempt, trouble && (patience || Clock::now() - begun >= longest_farewell));
+        } else if (slot && last_ != nullptr && !answer.is_error()) {
+            here().note_done({argv, *slot}, *last_);
         }
         posted_.push_back({.answer = std::move(answer), .ec = trouble});
         ++sent_;
@@ -150,7 +152,7 @@ public:
     std::uint64_t received() const noexcept { return sent_ - posted_.size(); }
     /// See borrower.
     bool settle_releases(time_point until) {
-        if (here().has_releases()) {
+        if (here().check_masters() || here().has_releases()) {
             here().master_of(last_slot_, until, obeyed(), reason_, refusal_); // there may be a new master
             here().see_to_releases();
         }
@@ -385,9 +387,12 @@ private:
             }
             note(to, ec);
             if (const auto said = ec ? std::nullopt : redirection(answer, *to)) {
-                to = &here().at(said->to);
+                const auto& from = *std::exchange(to, &here().at(said->to));
                 if (said->is_ask) {
                     at(*to).ask_before_next();
+                } else if (here().has_recent_releases(
+                               from)) { // they may have to go first, and no later command may follow
+                    here().master_of(*slot, deadline, stop, reason_, refusal_, true);
                 }
                 continue;
             }

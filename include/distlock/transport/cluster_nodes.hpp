@@ -14,6 +14,7 @@
 #include "distlock/transport/session.hpp"
 #include "distlock/transport/slot.hpp"
 #include "distlock/transport/slot_map.hpp"
+#include "distlock/transport/stored_release.hpp"
 
 #include <algorithm>
 #include <atomic>
@@ -162,6 +163,21 @@ public:
         const std::lock_guard guard{monitor_};
         releases_.keep(argv, slot, std::move(undoes), is_silent);
     }
+    void note_done(stored_release what, const node& by) {
+        const std::lock_guard guard{monitor_};
+        releases_.note_done(std::move(what), by, Clock::now());
+    }
+    bool has_recent_releases(const node& by) {
+        const std::lock_guard guard{monitor_};
+        return releases_.has_recent(by);
+    }
+    /// Without commands we would never hear of a failover. Returns true if master_of() should be asked.
+    bool check_masters() {
+        const std::lock_guard guard{monitor_};
+        const bool is_in_doubt = releases_.may_have_new_master();
+        is_stale_ = is_stale_ || is_in_doubt;
+        return is_in_doubt;
+    }
     std::optional<lease_clock::duration> patience_at(std::uint16_t slot) {
         if (!has_releases()) {
             return std::nullopt;
@@ -261,6 +277,7 @@ private:
             each->to->here().close_idle();
             each->to->here().common.close_if_unused();
         }
+        releases_.repeat_to_new_masters();
     }
 
     const std::function<session(const node_address&)> reach_;

@@ -5,7 +5,9 @@
 #include "distlock/protocol/server_errors.hpp"
 #include "distlock/transport/borrower.hpp"
 #include "distlock/transport/cluster_map_search.hpp"
+#include "distlock/transport/recent_releases.hpp"
 #include "distlock/transport/slot_map.hpp"
+#include "distlock/transport/stored_release.hpp"
 
 #include <algorithm>
 #include <atomic>
@@ -17,7 +19,6 @@
 #include <memory>
 #include <optional>
 #include <span>
-#include <string>
 #include <string_view>
 #include <system_error>
 #include <utility>
@@ -26,7 +27,7 @@
 namespace distlock::detail {
 
 /// Releases that a cluster has refused or not answered, and that no thread waits for. Each is sent to its slot's master until one carries it out.
-/// For one thread at a time, except for empty().
+/// When a master is replaced, its recent releases are sent again in the same way. For one thread at a time, except for empty().
 template <threading_clock Clock>
 class cluster_releases {
 public:
@@ -43,10 +44,9 @@ public:
     ~cluster_releases() {
         try {
             for (const auto& each : releases_) {
-                if (const auto* const to = masters_[each.slot]) {
-                    const std::vector<std::string_view> argv{each.argv.begin(), each.argv.end()};
+                if (const auto* const to = masters_[each.what.slot()]) {
                     std::error_code ec;
-                    borrower<Clock>{to->to}.entrust(argv, {}, ec);
+                    borrower<Clock>{to->to}.entrust(each.what.argv(), {}, ec);
                 }
             }
         } catch (...) { // out of memory, or thrown by a stream that the user has written
@@ -57,11 +57,48 @@ public:
 
     /// `undoes`: see question. `is_silent`: the caller has just waited for the slot's master in vain.
     void keep(std::span<const std::string_view> argv, std::uint16_t slot, handle undoes, bool is_silent) {
-        releases_.push_back({{argv.begin(), argv.end()}, slot, std::move(undoes), Clock::now()});
+        releases_.push_back({.what = {argv, slot}, .undoes = std::move(undoes)});
         if (is_silent) {
             silent_at_[masters_[slot]] = Clock::now();
         }
         is_empty_ = false;
+    }
+
+    /// See recent_releases.
+    /// @{
+    void note_done(stored_release what, const node& by, time_point first_done_at) {
+        recent_.try_emplace(&by, by).first->second.add(std::move(what), first_done_at);
+    }
+    bool has_recent(const node& by) const {
+        const auto found = recent_.find(&by);
+        return found != recent_.end() && !found->second.empty();
+    }
+    bool may_have_new_master() {
+        bool may = false;
+        for (auto& each : recent_) {
+            may = each.second.may_be_replaced() || may;
+        }
+        return may;
+    }
+    /// @}
+
+    /// Called when the slot map has changed. The newest releases go first, because replication has most likely missed those.
+    void repeat_to_new_masters() {
+        for (auto& each : recent_) {
+            // A failover takes all slots. If the node still has some, it has moved the others itself, and their keys as they were. Or this map is
+            // wrong, so its releases stay.
+            if (std::ranges::find(masters_, each.first) != masters_.end()) {
+                continue;
+            }
+            each.second.hand_out([&](stored_release& what, time_point done_at) {
+                if (masters_[what.slot()] == nullptr) {
+                    return false;
+                }
+                releases_.push_front({.what = std::move(what), .done_at = done_at});
+                is_empty_ = false;
+                return true;
+            });
+        }
     }
 
     /// How long a release should wait for this slot's master, if that has just left another one unanswered: half of the time since. So a row of
@@ -84,6 +121,7 @@ public:
             return;
         }
         std::vector<const node*> visited; // each only once, because for a dead one that is an attempt to connect
+        std::map<const node*, std::size_t> repeated; // see fits_in_portion()
         std::erase_if(releases_, [&](release& each) {
             if (each.undoes && each.undoes->was_in_vain()) {
                 return true;
@@ -99,6 +137,9 @@ public:
                 }
                 if (!each.asked->ec &&
                     !(answer.is_error() && protocol::may_release_later(answer.text(), now - each.kept_at))) {
+                    if (!answer.is_error() && each.to == each.master) { // after ASK, each new map would repeat it
+                        note_done(std::move(each.what), *each.to, each.done_at.value_or(now));
+                    }
                     return true;
                 }
                 if (const auto moving = slot_redirection_in(answer.text(), each.to->address.host);
@@ -109,8 +150,9 @@ public:
                 is_stale = true; // the slot has moved, or its master is gone
                 each.asked.reset();
             }
-            if (const auto* const to = masters_[each.slot];
-                to != nullptr && (to != each.master || (!each.asked && now - each.asked_at > calm))) {
+            if (const auto* const to = masters_[each.what.slot()];
+                to != nullptr && fits_in_portion(each, repeated[to]) &&
+                (to != each.master || (!each.asked && now - each.asked_at > calm))) {
                 send(each, *to, false);
                 each.master = to;
             } else if (to == nullptr && now - learned_at >= std::chrono::seconds{1}) {
@@ -126,10 +168,10 @@ public:
 
 private:
     struct release {
-        std::vector<std::string> argv;
-        std::uint16_t slot;
-        handle undoes;
-        time_point kept_at;
+        stored_release what;
+        handle undoes{};
+        std::optional<time_point> done_at{}; // by an earlier master
+        time_point kept_at = Clock::now();
         time_point asked_at{};
         const node* to = nullptr;     // that was asked
         const node* master = nullptr; // of the slot at that time
@@ -137,21 +179,30 @@ private:
         handle asked{};
     };
 
+    /// Renewals and attempts wait behind an earlier master's releases, so only a few of those are under way at a time. `used` counts them in octets.
+    static bool fits_in_portion(const release& which, std::size_t& used) noexcept {
+        constexpr std::size_t portion = 16'384;
+        constexpr std::size_t least = 256;
+        // As a rule only the first brings the script's text. But each does if EVALSHA is forbidden.
+        const auto size = which.what.size() + std::max(which.what.size_of_script() / 8, least);
+        return !which.done_at || std::exchange(used, used + size) < portion;
+    }
+
     static void send(release& which, const node& to, bool is_asking) {
         which.by = std::make_unique<borrower<Clock>>(to.to);
         if (is_asking) {
             which.by->ask_before_next();
         }
-        const std::vector<std::string_view> argv{which.argv.begin(), which.argv.end()};
-        which.asked = which.by->ask_to_release(argv);
+        which.asked = which.by->ask_to_release(which.what.argv());
         which.asked_at = Clock::now();
         which.to = &to;
     }
 
     const std::vector<const node*>& masters_; // by slot
     std::list<release> releases_;
-    std::map<const node*, time_point> silent_at_; // see patience_at()
-    time_point rests_until_{};                    // see go_on()
+    std::map<const node*, recent_releases<Clock>> recent_; // by the master that has carried them out
+    std::map<const node*, time_point> silent_at_;          // see patience_at()
+    time_point rests_until_{};                             // see go_on()
     std::atomic<bool> is_empty_{true};
 };
 

@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/clock.hpp"
+#include "distlock/protocol/server_errors.hpp"
+#include "distlock/protocol/side_key.hpp"
+#include "distlock/transport/borrower.hpp"
+#include "distlock/transport/cluster_map_search.hpp"
+#include "distlock/transport/question.hpp"
+#include "distlock/transport/slot.hpp"
+#include "distlock/transport/stored_release.hpp"
+
+#include <algorithm>
+#include <array>
+#include <chrono>
+#include <cstddef>
+#include <iterator>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+
+namespace distlock::detail {
+
+/// The releases that one master of a cluster has carried out lately, and the check whether it is still the master. Replication is asynchronous, so its
+/// successor may still have those locks. For one thread at a time.
+template <threading_clock Clock>
+class recent_releases {
+public:
+    using time_point = lease_clock::time_point;
+
+    /// `master` has to outlive this object.
+    explicit recent_releases(const cluster_node<Clock>& master)
+        : master_{master} {}
+
+    bool empty() const noexcept { return all_.empty(); }
+
+    /// Called when the master has carried out a release. `first_done_at` is earlier than now if its predecessor had done so too.
+    void add(stored_release release, time_point first_done_at) {
+        constexpr std::size_t most = 1000;
+        all_.emplace(first_done_at, std::move(release));
+        if (all_.size() > most) {
+            all_.erase(all_.begin());
+        }
+        note_alive(Clock::now());
+    }
+
+    /// Calls `take(release, first_done_at)` for each release, the oldest first, and forgets those for which it returns true.
+    template <class Take>
+    void hand_out(Take take) {
+        for (auto at = all_.begin(); at != all_.end();) {
+            at = take(at->second, at->first) ? all_.erase(at) : std::next(at);
+        }
+    }
+
+    /// Returns true if the master has failed the last check, or has not answered it for long. Begins the next one if that is due. Never waits.
+    bool may_be_replaced() {
+        constexpr std::chrono::milliseconds between_checks{400};
+        const auto now = Clock::now();
+        bool has_failed = false;
+        if (check_) {
+            over_->go_on();
+            if (!check_->is_settled()) {
+                return now - checked_at_ >= between_checks;
+            }
+            const auto check = std::exchange(check_, {});
+            has_failed = !is_from_the_master(*check);
+            // After MOVED too, or we would check for ever on a slot that it has given away.
+            if (!has_failed || protocol::has_code(check->answer.text(), "MOVED")) {
+                note_alive(checked_at_);
+            }
+        }
+        if (!all_.empty() && now - std::max(alive_at_, checked_at_) >= between_checks) {
+            begin_check();
+            checked_at_ = now;
+        }
+        return has_failed;
+    }
+
+private:
+    /// Forgets what the replicas have by now. A master that is cut off from them goes on for the cluster-node-timeout: 15 s by default (redis.conf).
+    void note_alive(time_point at) noexcept {
+        constexpr std::chrono::minutes longest_lag{1};
+        alive_at_ = std::max(alive_at_, at);
+        while (!all_.empty() && alive_at_ - all_.begin()->first > longest_lag) {
+            all_.erase(all_.begin());
+        }
+    }
+
+    /// Deletes a key that never exists. A read would be answered even after a failover, with cluster-allow-reads-when-down (redis.conf).
+    void begin_check() {
+        std::array<std::string, 2> words;
+        for (auto each = all_.rbegin(); each != all_.rend() && words[0] != "DEL"; ++each) {
+            const auto release = each->second.argv();
+            if (const auto keys = keys_of(release); !keys.empty() && has_side_keys(keys.front())) {
+                words = {"DEL", own_side_key(keys.front(), "check")};
+            } else if (!keys.empty()) { // we know no other name in its slot
+                words = {"PTTL", std::string{keys.front()}};
+            }
+        }
+        if (!words[0].empty()) {
+            check_ = over_.emplace(master_.to).ask_to_release(std::array<std::string_view, 2>{words[0], words[1]});
+        }
+    }
+
+    /// (ASK: it is moving the slot. Without the right to the check we learn nothing better.)
+    static bool is_from_the_master(const question<Clock>& check) noexcept {
+        return !check.ec && (!check.answer.is_error() || protocol::has_code(check.answer.text(), "ASK") ||
+                             protocol::lacks_a_right(check.answer.text()));
+    }
+
+    const cluster_node<Clock>& master_;
+    std::multimap<time_point, stored_release> all_; // by when they were first carried out
+    time_point alive_at_{};
+    time_point checked_at_{};
+    std::optional<borrower<Clock>> over_;
+    typename borrower<Clock>::handle check_;
+};
+
+} // namespace distlock::detail
