@@ -200,6 +200,18 @@ TEST_F(Voter, has_nothing_to_release_in_a_key_of_another_type) {
     EXPECT_EQ(vote.answer, reply::string("WRONGTYPE")) << "only an error reply says so";
 }
 
+// As a refusal it would hide a loss to readers, or pass for the answer of all masters if the others refuse too.
+TEST_F(Voter, says_no_to_an_extension_or_adoption_in_a_key_of_another_type) {
+    protocol::command adoption;
+    protocol::redlock{}.adopt(adoption, "k", "token", 10s);
+    protocol::command adoption_confirmed;
+    protocol::redlock{}.confirm_adopted(adoption_confirmed, "k", "token", 10s, 7);
+    for (auto* const asked : {&extension, &adoption, &adoption_confirmed}) {
+        EXPECT_EQ(ask(*asked, reply::error("WRONGTYPE")), state::no);
+        EXPECT_EQ(vote.answer, not_ours);
+    }
+}
+
 TEST_F(Voter, is_late_when_its_oldest_command_is_unanswered_for_longer_than_the_patience) {
     EXPECT_FALSE(voter.is_late());
     ask(acquire);

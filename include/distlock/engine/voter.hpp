@@ -368,9 +368,9 @@ private:
             vote_.become(vote::state::no_answer, trouble());
             return true;
         }
-        const bool gives_back = protocol::redlock::gives_back(command);
-        if (gives_back && answer->is_error() && protocol::has_code(answer->text(), "WRONGTYPE")) {
-            answer = reply::integer(-1); // the key belongs to another program and holds no token of ours
+        if (answer->is_error() && protocol::has_code(answer->text(), "WRONGTYPE") &&
+            protocol::redlock::seeks_token(command)) {
+            answer = reply::integer(-1); // readers or another program have the key, so it holds no token of ours
         }
         if (protocol::is_from_a_proxy(*answer)) {
             vote_.become(vote::state::no_answer, answer->text());
@@ -391,7 +391,7 @@ private:
         } else {
             const bool says_no = answer->is_nil() || (answer->is_integer() && answer->as_integer() <= 0);
             vote_.become(says_no ? vote::state::no : vote::state::yes);
-            vote_.may_hold = (vote_.may_hold || !says_no) && !gives_back;
+            vote_.may_hold = (vote_.may_hold || !says_no) && !protocol::redlock::gives_back(command);
         }
         vote_.answer = std::move(*answer);
         return true;
