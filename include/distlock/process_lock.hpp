@@ -54,8 +54,8 @@ struct pass_options {
 /// refuses for now: only the thread that keeps asking knows that. In the first three seconds of an outage it may get false instead,
 /// because a waiter hears from the server only every second or two.
 ///
-/// The threads have one place in the server's line together. A thread that gives up leaves it to the next one that has a second left, or
-/// else to the one with most time. An observer is told how long they have waited together.
+/// The threads have one place in the server's line together. If one gives up, the next keeps that place, or takes the one of its own arrival if
+/// that is later. "Threads of one process" in waiting.md says which thread is next.
 ///
 /// A running thread may take the free lock before a thread that has waited for less than 2 ms. Otherwise it is first come, first
 /// served. A lease is passed on only with at least half of it left (see pass_options::need); if less is left, the lease is
@@ -270,12 +270,12 @@ private:
             limit.deadline = soon; // after its deadline Lock would try once, with no deadline at all
         }
         const auto asked = Clock::now();
-        // If the thread before us has given up, we keep its place in the server's line. Otherwise, with a backlog of timed waits, each thread
-        // would start at the end with little time left, and none would ever get the lock.
+        // If the thread before us has given up, we keep its place in the server's line. But none from before our own wait: threads that keep
+        // giving up would stay at the front for ever.
         if (begun >= gave_up_at_) {
             in_line_since_ = asked;
         } else {
-            limit.since = in_line_since_;
+            limit.since = in_line_since_ = std::max(in_line_since_, begun);
         }
         const bool acquired = detail::acquire(lock_, limit, stop, ec, why);
         gave_up_at_ = acquired ? time_point::min() : Clock::now();
@@ -285,7 +285,7 @@ private:
             outages_.note_stopped(lock_, asked, detail::reason_of(lock_, ec));
         }
         if (!acquired) {
-            turn_.prefer_patient();
+            turn_.choose_next(stop.stop_requested());
             return false;
         }
         passes_ = 0;

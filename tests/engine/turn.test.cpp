@@ -60,6 +60,9 @@ protected:
             if (it.take(limit, stop)) {
                 EXPECT_TRUE(it.is_mine());
                 order.push_back(number);
+                if (are_stopped) {
+                    it.choose_next(true);
+                }
                 it.end();
             }
         }};
@@ -69,7 +72,8 @@ protected:
     bool take_at_once() { return it.take(wait_limit::once(), {}); }
 
     turn<gated_clock> it;
-    std::vector<int> order; // guarded by `it`
+    std::vector<int> order;   // guarded by `it`
+    bool are_stopped = false; // the waiters, once they have their turn
 };
 
 TEST_F(Turn, belongs_to_the_thread_that_took_it) {
@@ -151,6 +155,23 @@ TEST_F(Turn, goes_round_in_the_order_of_arrival) {
     EXPECT_EQ(order, (std::vector{0, 1, 2, 3, 4, 5, 6, 7}));
     EXPECT_TRUE(take_at_once());
     it.end();
+}
+
+// In a backlog of waits that are stopped after some time, the oldest is always about to be stopped too.
+TEST_F(Turn, goes_to_the_newest_thread_after_two_were_stopped_and_then_to_the_oldest_again) {
+    ASSERT_TRUE(take_at_once());
+    are_stopped = true;
+    {
+        std::vector<std::jthread> others;
+        for (int i = 0; i < 6; ++i) {
+            others.push_back(waiter(i));
+        }
+        gated_clock::pass(longest_wait);
+        gated_clock::awake = true;
+        it.choose_next(true);
+        it.end();
+    }
+    EXPECT_EQ(order, (std::vector{0, 5, 1, 4, 2, 3}));
 }
 
 TEST_F(Turn, once_passed_on_is_taken_also_when_the_time_is_over_or_a_stop_requested) {

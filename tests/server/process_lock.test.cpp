@@ -158,39 +158,87 @@ TEST_F(ProcessLockServer, without_runs_its_next_thread_waits_behind_other_proces
     EXPECT_EQ(order, (std::vector<std::string>{"stranger", "sibling"}));
 }
 
-// Otherwise a backlog of timed waits would starve for good: each thread would start at the end of the line, with little time left.
-TEST_F(ProcessLockServer, a_thread_that_gives_up_leaves_its_place_to_the_next_one) {
+/// A place in the line is only as exact as the time that its command takes.
+void leave_a_gap() {
+    const auto since = lease_clock::now();
+    EXPECT_TRUE(eventually([&] { return lease_clock::now() > since + 1s; }));
+}
+
+// If it began at the end of the line, a backlog of timed waits would starve. If it took over the place of the first, the other processes would.
+TEST_F(ProcessLockServer, a_thread_behind_one_that_gives_up_enters_the_line_by_the_time_that_it_has_waited) {
     member owner{server(), "k", {.ttl = 1min}};
     member here{server(), "k", {.ttl = 1min}};
-    recursive_lock between{here.lock}; // has to pass the place on
+    recursive_lock between{here.lock}; // has to pass that time on
     process_lock<decltype(between), counting_clock> shared{between};
+    member before{server(), "k", {.ttl = 1min}};
+    member after{server(), "k", {.ttl = 1min}};
+    const auto in_line = [&](int count) {
+        return eventually([&] { return number({"ZCARD", "k:distlock.waiting{k}"}) == count; });
+    };
+    std::vector<std::string> order; // guarded by the lock
+    const auto take = [&](auto& lock, const char* name) {
+        return std::jthread{[&lock, &order, name] {
+            const std::lock_guard guard{lock};
+            order.emplace_back(name);
+        }};
+    };
+    owner.lock.lock();
+    {
+        std::jthread first{[&](const std::stop_token& stop) { EXPECT_THROW(shared.lock(stop), std::system_error); }};
+        EXPECT_TRUE(in_line(1));
+        const auto earlier = take(before.lock, "earlier");
+        EXPECT_TRUE(in_line(2));
+        leave_a_gap();
+        const auto sibling = take(shared, "sibling");
+        EXPECT_TRUE(eventually([&] { return counting_clock::waits == 1; }));
+        leave_a_gap();
+        const auto later = take(after.lock, "later");
+        EXPECT_TRUE(in_line(3));
+        first.request_stop();
+        first.join();
+        EXPECT_TRUE(in_line(3));
+        owner.lock.unlock();
+    }
+    EXPECT_EQ(order, (std::vector<std::string>{"earlier", "sibling", "later"}));
+}
+
+// Otherwise a process would get a turn for each of its threads, once one of them has given up.
+TEST_F(ProcessLockServer, a_thread_behind_one_that_gives_up_gets_no_better_place_than_that_had) {
+    member here{server(), "k", {.ttl = 1min}};
+    process_lock<decltype(here.lock), counting_clock> shared{here.lock, {.longest_run = 0ms}};
+    member next_owner{server(), "k", {.ttl = 1min}};
     member there{server(), "k", {.ttl = 1min}};
     const auto in_line = [&](int count) {
         return eventually([&] { return number({"ZCARD", "k:distlock.waiting{k}"}) == count; });
     };
     std::vector<std::string> order; // guarded by the lock
-    owner.lock.lock();
+    shared.lock();
     {
         std::jthread first{[&](const std::stop_token& stop) { EXPECT_THROW(shared.lock(stop), std::system_error); }};
-        EXPECT_TRUE(in_line(1));
-        const auto long_ago = lease_clock::now();
+        EXPECT_TRUE(eventually([&] { return counting_clock::waits == 1; }));
         const std::jthread sibling{[&] {
             const std::lock_guard guard{shared};
             order.emplace_back("sibling");
         }};
-        // A place is only as exact as the time that its command takes.
-        EXPECT_TRUE(eventually([&] { return counting_clock::waits == 1 && lease_clock::now() > long_ago + 1s; }));
+        EXPECT_TRUE(eventually([&] { return counting_clock::waits == 2; }));
+        leave_a_gap();
+        // The lock changes hands behind our back, so that `first` has to wait.
+        EXPECT_EQ(number({"DEL", "k"}), 1);
+        next_owner.lock.lock();
         const std::jthread stranger{[&] {
             const std::lock_guard guard{there.lock};
             order.emplace_back("stranger");
         }};
+        EXPECT_TRUE(in_line(1));
+        leave_a_gap();
+        shared.unlock();
         EXPECT_TRUE(in_line(2));
         first.request_stop();
         first.join();
         EXPECT_TRUE(in_line(2));
-        owner.lock.unlock();
+        next_owner.lock.unlock();
     }
-    EXPECT_EQ(order, (std::vector<std::string>{"sibling", "stranger"}));
+    EXPECT_EQ(order, (std::vector<std::string>{"stranger", "sibling"}));
 }
 
 TEST_F(ProcessLockServer, sees_through_a_recursive_lock_that_each_owner_needs_a_number) {

@@ -42,6 +42,7 @@ public:
         std::unique_lock guard{monitor_};
         if (owner_ == nobody) {
             owner_ = calling_thread<Clock>();
+            owner_follows_a_stop_ = false;
             return true;
         }
         if (!limit.waits) {
@@ -60,8 +61,12 @@ public:
             if (owner_ == nobody) {
                 owner_ = me.thread;
             }
-            if (is_mine() || stop.stop_requested() || Clock::now() >= deadline) {
-                return is_mine();
+            if (is_mine()) {
+                owner_follows_a_stop_ = me.follows_a_stop;
+                return true;
+            }
+            if (stop.stop_requested() || Clock::now() >= deadline) {
+                return false;
             }
         }
     }
@@ -77,10 +82,12 @@ public:
         return true;
     }
 
-    /// Called when the owner has run out of time. Lets a waiter with enough time go next.
-    void prefer_patient() noexcept {
+    /// Called when the owner gives up, because it was stopped or else has run out of time. Lets next_waiter() say who goes next.
+    void choose_next(bool was_stopped) noexcept {
         const std::lock_guard guard{monitor_};
-        if (const auto found = first_with_time(waiters_, Clock::now()); found != waiters_.end()) {
+        if (!waiters_.empty()) {
+            const departure last{!was_stopped, was_stopped, owner_follows_a_stop_};
+            const auto found = next_waiter(waiters_, last, Clock::now(), [](const waiter*) { return true; });
             std::rotate(waiters_.begin(), found, found + 1);
         }
     }
@@ -105,6 +112,7 @@ private:
         time_point deadline;
         thread_id thread = calling_thread<Clock>();
         time_point since = Clock::now();
+        bool follows_a_stop = false; ///< see departure
         sleeper<Clock> bell{};
 
         waiter(turn& its, time_point until)
@@ -138,6 +146,7 @@ private:
     std::atomic<thread_id> owner_{nobody}; // only changed with monitor_ locked
     std::deque<waiter*> waiters_;
     waiter* called_ = nullptr; // was woken to compete for the mutex, and has not run yet
+    bool owner_follows_a_stop_ = false;
 };
 
 } // namespace distlock::detail
