@@ -1,0 +1,56 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/clock.hpp"
+#include "distlock/detail/exchange_time.hpp"
+#include "distlock/protocol/queued.hpp"
+#include "distlock/reply.hpp"
+
+#include <chrono>
+#include <cstddef>
+#include <optional>
+#include <utility>
+
+namespace distlock::detail {
+
+/// What one wait has made of its place in the line, and whether it may keep it. The server puts a waiter that comes back where it was before. So
+/// waiters that keep wasting their turns have to go to the back by themselves, or a few of them would keep a free lock from everybody.
+class standing {
+public:
+    /// The longest time for which the server keeps a lock for a waiter that it has called.
+    static constexpr std::chrono::milliseconds longest_response{1000};
+
+    void note_call() noexcept { ++calls_; }
+
+    /// Called when a question got no answer. Returns false if we have to go to the back. One lost answer may be bad luck, but two waiters that lose
+    /// each grant would call each other for ever.
+    bool keeps_place_without_answer() noexcept { return calls_ < 2 || give_up_place(); }
+
+    /// Called with each answer that gives us a place. Returns false if we have to go to the back: we were away for longer than any place or call
+    /// lasts, and not for the first time.
+    bool keeps_place_after(const reply& busy, bool has_missed_a_call, lease_clock::time_point now) noexcept {
+        const auto last = std::exchange(place_, place{now, protocol::queued::ask_again_in(busy)});
+        if (!last) {
+            return true;
+        }
+        const auto excused = has_missed_a_call ? lease_clock::duration::zero() : last->pause + late_time_out;
+        return now - last->given_at <= longest_response + excused || ++absences_ < 2 || give_up_place();
+    }
+
+private:
+    struct place {
+        lease_clock::time_point given_at;
+        std::chrono::milliseconds pause; ///< after which we were to ask again
+    };
+
+    bool give_up_place() noexcept {
+        place_.reset();
+        return false;
+    }
+
+    std::optional<place> place_; // by the last answer that gave us one
+    std::size_t calls_ = 0;
+    std::size_t absences_ = 0;
+};
+
+} // namespace distlock::detail
