@@ -1249,6 +1249,43 @@ TEST_F(ClusterAfterTakeover, portions_stay_whole_if_the_next_master_is_only_far_
     EXPECT_FALSE(nodes->has_releases());
 }
 
+TEST_F(ClusterAfterTakeover, a_slow_master_does_not_shrink_the_portions_of_another_one) {
+    for (auto& each : servers) { // node 1 has taken over the upper half, with the key "a"
+        each.answer = [](const test::resp::argv& words) {
+            return words[0] == "CLUSTER" ? "*2\r\n*3\r\n:0\r\n:8191\r\n*2\r\n$1\r\nn\r\n:0\r\n"
+                                           "*3\r\n:8192\r\n:16383\r\n*2\r\n$1\r\nn\r\n:1\r\n"
+                                         : ":1\r\n";
+        };
+    }
+    const auto now = test::waiting_clock::now();
+    for (int i = 0; i < 1000; ++i) {
+        nodes->note_done({del, slot_of("k")}, nodes->at({"n", 3}), now);
+        nodes->note_done({std::array<std::string_view, 2>{"DEL", "a"}, slot_of("a")}, nodes->at({"n", 4}), now);
+    }
+    ASSERT_EQ(master_by_new_map(), 0);
+    servers[0].delay = 10ms;
+    servers[1].delay = 450ms;
+    for (auto waited = 0ms; waited < 20 * servers[1].delay; waited += 10ms) {
+        nodes->see_to_releases();
+        test::waiting_clock::time += 10ms;
+    }
+    EXPECT_FALSE(nodes->has_releases());
+}
+
+TEST_F(ClusterAfterTakeover, a_repetition_is_repeated_again_if_its_answer_comes_after_the_next_map) {
+    nodes->note_done({del, slot_of("k")}, nodes->at({"n", 3}), test::waiting_clock::now());
+    ASSERT_EQ(master_by_new_map(), 0);
+    nodes->see_to_releases();
+    ASSERT_TRUE(servers[0].has_heard({"DEL", "k"}));
+    for (std::size_t i = 0; i < servers.size(); ++i) {
+        give_map(i, 1, 3);
+    }
+    ASSERT_EQ(master_by_new_map(), 1);
+    nodes->see_to_releases(); // reads the answer
+    nodes->see_to_releases();
+    EXPECT_TRUE(servers[1].has_heard({"DEL", "k"}));
+}
+
 TEST_F(ClusterAfterRelease, the_check_is_a_write_again_once_the_user_has_that_right_back) {
     servers[0].answer = [](const test::resp::argv&) {
         return "-NOPERM this user has no permissions to run the 'del' command\r\n";

@@ -166,10 +166,7 @@ public:
     }
     void note_done(stored_release what, const node& by, time_point begun) {
         const std::lock_guard guard{monitor_};
-        releases_.note_done(std::move(what), by, Clock::now());
-        if (learned_at_ >= begun) { // that map may have replaced the node before its answer came
-            releases_.repeat_to_new_masters();
-        }
+        releases_.note_done(std::move(what), by, begun, Clock::now());
     }
     bool has_recent_releases(const node& by) {
         const std::lock_guard guard{monitor_};
@@ -193,7 +190,7 @@ public:
         if (has_releases()) {
             const std::lock_guard guard{monitor_};
             const auto node_at = [this](const node_address& where) -> const node& { return find_or_add(where); };
-            releases_.go_on(node_at, learned_at_, is_stale_);
+            releases_.go_on(node_at, is_stale_);
         }
     }
     /// @}
@@ -273,7 +270,6 @@ private:
                       [&](const node* each) { return listed.contains(each) || !ever_listed_.contains(each); });
         departed_ = std::ssize(departed);
         masters_ = std::move(masters);
-        learned_at_ = Clock::now();
         doubts_all_ = false;
         for (const auto* const each : departed) {
             ask_last(*each); // they may outnumber the others, and their addresses may be silent
@@ -281,7 +277,7 @@ private:
             each->to->here().close_idle();
             each->to->here().common.close_if_unused();
         }
-        releases_.repeat_to_new_masters();
+        releases_.note_new_map();
     }
 
     const std::function<session(const node_address&)> reach_;
@@ -293,7 +289,6 @@ private:
     std::atomic<const node*> newest_{nullptr};
     lease_clock::duration longest_search_{};
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
-    time_point learned_at_{};
     std::atomic<bool> has_dated_map_{false};
     bool is_stale_ = true;
     bool doubts_all_ = false; // not only the slots of nodes that have failed

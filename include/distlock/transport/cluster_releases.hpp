@@ -71,11 +71,15 @@ public:
         is_empty_ = false;
     }
 
+    /// Called when a node has carried out a release that was sent at `asked_at`.
+    void note_done(stored_release what, const node& by, time_point asked_at, time_point first_done_at) {
+        recent_.try_emplace(&by, by).first->second.add(std::move(what), first_done_at);
+        if (learned_at_ >= asked_at) { // that map may have replaced the node before its answer came
+            repeat_to_new_masters();
+        }
+    }
     /// See recent_releases.
     /// @{
-    void note_done(stored_release what, const node& by, time_point first_done_at) {
-        recent_.try_emplace(&by, by).first->second.add(std::move(what), first_done_at);
-    }
     bool has_recent(const node& by) const {
         const auto found = recent_.find(&by);
         return found != recent_.end() && !found->second.empty();
@@ -89,24 +93,9 @@ public:
     }
     /// @}
 
-    /// Called when the slot map has changed. The newest releases go first, because replication has most likely missed those.
-    void repeat_to_new_masters() {
-        for (auto& each : recent_) {
-            // A failover takes all slots. If the node still has some, it has moved the others itself, and their keys as they were. Or this map is
-            // wrong, so its releases stay.
-            if (std::ranges::find(masters_, each.first) != masters_.end()) {
-                continue;
-            }
-            each.second.hand_out([&](stored_release& what, time_point done_at) {
-                if (masters_[what.slot()] == nullptr) {
-                    return false;
-                }
-                releases_.push_front({.what = std::move(what), .done_at = done_at});
-                portion_ = {};
-                is_empty_ = false;
-                return true;
-            });
-        }
+    void note_new_map() {
+        learned_at_ = Clock::now();
+        repeat_to_new_masters();
     }
 
     /// How long a release should wait for this slot's master, if that has just left another one unanswered: half of the time since. So a row of
@@ -119,9 +108,9 @@ public:
     }
 
     /// Sends the releases and reads their replies, without waiting. A dead shard may have thousands, which get about a tenth of the time.
-    /// `node_at` returns the node for an address. Sets `is_stale` if the slot map, which dates from `learned_at`, should be asked for again.
+    /// `node_at` returns the node for an address. Sets `is_stale` if the slot map should be asked for again.
     template <class Find>
-    void go_on(Find node_at, time_point learned_at, bool& is_stale) {
+    void go_on(Find node_at, bool& is_stale) {
         constexpr std::size_t many = 100;
         const auto now = Clock::now();
         if (releases_.size() > many && now < rests_until_) {
@@ -142,7 +131,7 @@ public:
                 each.by->go_on();
             }
             if (each.asked && each.done_at) {
-                adapt_portion(each, now);
+                adapt_portion(each, portions_[each.master], now);
             }
             if (each.asked && each.asked->is_settled()) {
                 if (conclude(each, now)) {
@@ -164,14 +153,14 @@ public:
                 is_stale = true; // the slot has moved, or its master is gone
             }
             if (const auto* const to = masters_[each.what.slot()];
-                to != nullptr && fits_in_portion(each, repeated[to]) &&
+                to != nullptr && fits_in_portion(each, portions_[to], repeated[to]) &&
                 (to != each.master || (!each.asked && now - each.asked_at > each.pause))) {
                 if (each.done_at && each.master == nullptr) {
                     repeated_at_ = now;
                 }
                 send(each, *to, false);
                 each.master = to;
-            } else if (to == nullptr && now - learned_at >= std::chrono::seconds{1}) {
+            } else if (to == nullptr && now - learned_at_ >= std::chrono::seconds{1}) {
                 is_stale = true; // the slot may have a master by now, and no command may ask for it
             }
         }
@@ -217,6 +206,26 @@ private:
         bool was_late = false; // its answer
     };
 
+    /// The newest releases go first, because replication has most likely missed those.
+    void repeat_to_new_masters() {
+        for (auto& each : recent_) {
+            // A failover takes all slots. If the node still has some, it has moved the others itself, and their keys as they were. Or this map is
+            // wrong, so its releases stay.
+            if (std::ranges::find(masters_, each.first) != masters_.end()) {
+                continue;
+            }
+            each.second.hand_out([&](stored_release& what, time_point done_at) {
+                if (masters_[what.slot()] == nullptr) {
+                    return false;
+                }
+                portions_.erase(masters_[what.slot()]);
+                releases_.push_front({.what = std::move(what), .done_at = done_at});
+                is_empty_ = false;
+                return true;
+            });
+        }
+    }
+
     /// Called when a release has its reply, or will get none. Returns false if it has to be sent again.
     bool conclude(release& which, time_point now) {
         if (which.asked->ec) {
@@ -227,11 +236,7 @@ private:
             return !protocol::may_release_later(answer.text(), now - which.kept_at);
         }
         if (which.to == which.master) { // after ASK, each new map would repeat it
-            const bool has_new_master = masters_[which.what.slot()] != which.master;
-            note_done(std::move(which.what), *which.to, which.done_at.value_or(now));
-            if (has_new_master) {
-                repeat_to_new_masters();
-            }
+            note_done(std::move(which.what), *which.to, which.asked_at, which.done_at.value_or(now));
         }
         return true;
     }
@@ -242,8 +247,8 @@ private:
     }
 
     /// Renewals and attempts wait behind an earlier master's releases, so only a few of those are under way at a time. `used` counts them in octets.
-    bool fits_in_portion(const release& which, std::size_t& used) const noexcept {
-        return !which.done_at || std::exchange(used, used + share_of(which)) <= portion_.size();
+    static bool fits_in_portion(const release& which, const portion& its, std::size_t& used) noexcept {
+        return !which.done_at || std::exchange(used, used + share_of(which)) <= its.size();
     }
     static std::size_t share_of(const release& which) noexcept {
         constexpr std::size_t least = 256;
@@ -251,15 +256,15 @@ private:
         return which.what.size() + std::max(which.what.size_of_script() / 8, least);
     }
     /// Called for a repetition that is under way.
-    void adapt_portion(release& which, time_point now) noexcept {
+    static void adapt_portion(release& which, portion& its, time_point now) noexcept {
         if (which.was_late) {
             return;
         }
         if (which.asked->is_settled() && !which.asked->ec) {
-            portion_.note_answer(share_of(which), now - which.asked_at);
-        } else if (portion_.is_late(now - which.asked_at)) {
+            its.note_answer(share_of(which), now - which.asked_at);
+        } else if (its.is_late(now - which.asked_at)) {
             which.was_late = true;
-            portion_.shrink_by(share_of(which));
+            its.shrink_by(share_of(which));
         }
     }
 
@@ -276,7 +281,8 @@ private:
 
     const std::vector<const node*>& masters_; // by slot
     std::list<release> releases_;
-    portion portion_;
+    time_point learned_at_{};                                // when the map arrived
+    std::map<const node*, portion> portions_;                // by the master that gets the repetitions
     std::map<const node*, recent_releases<Clock>> recent_;   // by the master that has carried them out
     std::map<const node*, time_point> silent_at_;            // see patience_at()
     time_point rests_until_{};                               // see go_on()
