@@ -131,10 +131,11 @@ TEST_F(WaitingRoom, waiters_that_are_cancelled_together_leave_in_order) {
 
 // In a backlog of waits that are cancelled after some time, the oldest is always cancelled before its answer arrives.
 TEST_F(WaitingRoom, after_two_in_a_row_that_were_cancelled_the_newest_is_next_and_then_the_oldest) {
+    const std::stop_source never; // every operation can be cancelled
     const auto order_if_cancelled = [&](std::string_view which) {
         const auto arrive = [&](char name, const std::function<void()>& meanwhile) {
             std::stop_source cancel;
-            stop = which.find(name) != which.npos ? cancel.get_token() : std::stop_token{};
+            stop = (which.find(name) != which.npos ? cancel : never).get_token();
             enter({name}, std::nullopt, [cancel, meanwhile]() mutable {
                 meanwhile();
                 cancel.request_stop();

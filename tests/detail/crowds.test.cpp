@@ -23,7 +23,7 @@ constexpr auto no_deadline = lease_clock::time_point::max();
 
 lease_clock::time_point since(lease_clock::duration age) { return lease_clock::now() - age; }
 
-bool has_turn(all_waiters::place& it) { return it.wait({}, {}); }
+bool has_turn(all_waiters::place& it) { return it.wait({}); }
 
 TEST(Crowds, one_for_each_key_has_the_turn) {
     all_waiters waiting;
@@ -83,23 +83,23 @@ protected:
         static time_point now() { return test::manual_clock::now(); }
     };
 
-    CrowdsAfterStops() {
-        test::manual_clock::reset();
-        stopped.request_stop();
-    }
+    CrowdsAfterStops() { test::manual_clock::reset(); }
     void arrive(lease_clock::time_point deadline_of_first) {
-        for (auto& each : all) {
-            each.emplace(waiting, "a", clock::now(), &each == all.data() ? deadline_of_first : no_deadline);
+        deadlines[0] = deadline_of_first;
+        for (std::size_t i = 0; i < all.size(); ++i) {
+            all.at(i).emplace(waiting, "a", clock::now(), deadlines.at(i), stops.at(i).get_token());
         }
     }
     void stop(std::size_t which) {
-        EXPECT_TRUE(all.at(which)->wait({}, stopped.get_token())) << "it is not the turn of " << which;
+        EXPECT_TRUE(has_turn(which)) << "it is not the turn of " << which;
+        stops.at(which).request_stop();
         all.at(which).reset();
     }
-    bool has_turn(std::size_t which) { return all.at(which)->wait({}, {}); }
+    bool has_turn(std::size_t which) { return all.at(which)->wait({}); }
 
     crowds<clock> waiting;
-    std::stop_source stopped;
+    std::array<std::stop_source, 5> stops;
+    std::array<lease_clock::time_point, 5> deadlines{no_deadline, no_deadline, no_deadline, no_deadline, no_deadline};
     std::array<std::optional<crowds<clock>::place>, 5> all;
 };
 
@@ -131,12 +131,30 @@ TEST_F(CrowdsAfterStops, one_that_had_a_second_to_ask_is_followed_by_the_oldest)
     EXPECT_TRUE(has_turn(2));
 }
 
+TEST_F(CrowdsAfterStops, the_oldest_is_not_passed_over_if_it_cannot_be_stopped_and_has_a_second_left) {
+    stops[2] = std::stop_source{std::nostopstate};
+    deadlines[2] = clock::now() + 1s;
+    arrive(no_deadline);
+    stop(0);
+    stop(1);
+    EXPECT_TRUE(has_turn(2));
+}
+
+TEST_F(CrowdsAfterStops, the_oldest_is_passed_over_if_it_cannot_be_stopped_but_has_little_time) {
+    stops[2] = std::stop_source{std::nostopstate};
+    deadlines[2] = clock::now() + 999ms;
+    arrive(no_deadline);
+    stop(0);
+    stop(1);
+    EXPECT_TRUE(has_turn(4));
+}
+
 TEST(Crowds, the_next_one_is_woken) {
     all_waiters waiting;
     auto first = std::make_unique<all_waiters::place>(waiting, "a", since(0s), no_deadline);
     std::jthread next{[&] {
         all_waiters::place mine{waiting, "a", since(0s), no_deadline};
-        EXPECT_TRUE(mine.wait(lease_clock::now() + 1min, {}));
+        EXPECT_TRUE(mine.wait(lease_clock::now() + 1min));
     }};
     first.reset();
 }
@@ -144,13 +162,13 @@ TEST(Crowds, the_next_one_is_woken) {
 TEST(Crowds, a_stop_and_a_deadline_end_the_wait) {
     all_waiters waiting;
     const all_waiters::place first{waiting, "a", since(0s), no_deadline};
-    all_waiters::place second{waiting, "a", since(0s), no_deadline};
-    const auto begun = lease_clock::now();
-    EXPECT_FALSE(second.wait(begun + 20ms, {}));
-    EXPECT_GE(lease_clock::now(), begun + 20ms);
     std::stop_source stop;
+    all_waiters::place second{waiting, "a", since(0s), no_deadline, stop.get_token()};
+    const auto begun = lease_clock::now();
+    EXPECT_FALSE(second.wait(begun + 20ms));
+    EXPECT_GE(lease_clock::now(), begun + 20ms);
     std::jthread stops{[&] { stop.request_stop(); }};
-    EXPECT_FALSE(second.wait(begun + 1min, stop.get_token()));
+    EXPECT_FALSE(second.wait(begun + 1min));
     EXPECT_LT(lease_clock::now(), begun + 30s);
 }
 

@@ -162,9 +162,10 @@ TEST_F(Turn, goes_to_the_newest_thread_after_two_were_stopped_and_then_to_the_ol
     ASSERT_TRUE(take_at_once());
     are_stopped = true;
     {
+        const std::stop_source stop;
         std::vector<std::jthread> others;
         for (int i = 0; i < 6; ++i) {
-            others.push_back(waiter(i));
+            others.push_back(waiter(i, {}, stop.get_token()));
         }
         gated_clock::pass(longest_wait);
         gated_clock::awake = true;
@@ -172,6 +173,22 @@ TEST_F(Turn, goes_to_the_newest_thread_after_two_were_stopped_and_then_to_the_ol
         it.end();
     }
     EXPECT_EQ(order, (std::vector{0, 5, 1, 4, 2, 3}));
+}
+
+TEST_F(Turn, does_not_pass_over_the_oldest_thread_if_nothing_can_stop_it) {
+    ASSERT_TRUE(take_at_once());
+    are_stopped = true;
+    {
+        const std::stop_source stop;
+        const auto stopped = waiter(0, {}, stop.get_token());
+        const auto oldest = waiter(1);
+        const auto newest = waiter(2);
+        gated_clock::pass(longest_wait);
+        gated_clock::awake = true;
+        it.choose_next(true);
+        it.end();
+    }
+    EXPECT_EQ(order, (std::vector{0, 1, 2}));
 }
 
 TEST_F(Turn, once_passed_on_is_taken_also_when_the_time_is_over_or_a_stop_requested) {

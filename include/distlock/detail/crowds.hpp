@@ -13,6 +13,7 @@
 #include <optional>
 #include <stop_token>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace distlock::detail {
@@ -45,8 +46,9 @@ public:
     class place {
     public:
         /// `key` has to outlive it. `since`: when the thread began to wait, `until`: when it gives up.
-        place(crowds& in, std::string_view key, time_point since, time_point until)
+        place(crowds& in, std::string_view key, time_point since, time_point until, std::stop_token its_stop = {})
             : deadline{until}
+            , stop{std::move(its_stop)}
             , in_{in}
             , key_{key}
             , since_{since} {
@@ -65,8 +67,7 @@ public:
         }
 
         /// Waits until it is this thread's turn to ask. Returns false if that does not happen by `until`, or before a stop is requested.
-        bool wait(time_point until, const std::stop_token& stop) {
-            stop_ = stop;
+        bool wait(time_point until) {
             while (!has_turn() && !stop.stop_requested() && Clock::now() < until) {
                 bell_.sleep_until(until, stop);
             }
@@ -74,6 +75,7 @@ public:
         }
 
         const time_point deadline;
+        const std::stop_token stop;
         std::optional<time_point> took_over_at{}; ///< see departure
 
     private:
@@ -87,7 +89,6 @@ public:
         crowds& in_;
         std::string_view key_;
         time_point since_;
-        std::stop_token stop_;
         bool has_turn_ = false;
         sleeper<Clock> bell_{};
     };
@@ -99,7 +100,7 @@ private:
             return;
         }
         const auto now = Clock::now();
-        const departure last{now >= leaving.deadline, leaving.stop_.stop_requested(), leaving.took_over_at};
+        const departure last{now >= leaving.deadline, leaving.stop.stop_requested(), leaving.took_over_at};
         place& next = **next_waiter(places_, last, now, is_for_key);
         next.has_turn_ = true;
         next.bell_.call();

@@ -26,6 +26,13 @@ auto first_with_time(Waiters& all, lease_clock::time_point now, Predicate is_can
     return found != all.end() ? found : std::ranges::max_element(all, {}, time_of);
 }
 
+/// True if neither a stop nor its deadline can end this wait before it has had a useful turn.
+template <class Waiter>
+bool is_sure_to_stay(const Waiter& who, lease_clock::time_point now) noexcept {
+    const auto enough = now + useful_turn;
+    return !who.stop.stop_possible() && std::optional{who.deadline}.value_or(enough) >= enough;
+}
+
 /// How a waiter has left when it was its turn to ask the server.
 struct departure {
     bool is_late;     ///< it has run out of time
@@ -36,16 +43,16 @@ struct departure {
 
 /// Returns the waiter that asks the server after `last`, and sets its `took_over_at`. As a rule that is the oldest. If `last` was stopped soon after it
 /// took over, it is the newest: in a backlog of waits that are stopped after some time, the oldest is always about to be stopped too. Then it is the
-/// oldest's turn again, because that one may never be stopped.
+/// oldest's turn again, because that one may never be stopped. A waiter that is sure to stay is not passed over.
 ///
 /// Preconditions: `all` is in the order of arrival, and has a candidate.
 template <class Waiters, class Predicate>
 auto next_waiter(Waiters& all, departure last, lease_clock::time_point now, Predicate is_candidate) {
-    if (last.was_stopped && last.took_over_at > now - useful_turn) {
-        return std::prev(std::find_if(all.rbegin(), all.rend(), is_candidate).base());
-    }
     const auto oldest =
         last.is_late ? first_with_time(all, now, is_candidate) : std::ranges::find_if(all, is_candidate);
+    if (last.was_stopped && last.took_over_at > now - useful_turn && !is_sure_to_stay(**oldest, now)) {
+        return std::prev(std::find_if(all.rbegin(), all.rend(), is_candidate).base());
+    }
     (*oldest)->took_over_at = last.is_late || last.was_stopped ? std::optional{now} : std::nullopt;
     return oldest;
 }

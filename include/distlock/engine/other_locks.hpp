@@ -26,9 +26,10 @@ public:
     explicit other_locks(const Transport& /*over*/) noexcept {}
 
     /// Returns a place among the threads that wait for the key.
-    static auto stand_behind(std::string_view /*key*/, time_point /*since*/, time_point /*until*/) noexcept {
+    static auto stand_behind(std::string_view /*key*/, time_point /*since*/, time_point /*until*/,
+                             const std::stop_token& /*stop*/) noexcept {
         struct always_first {
-            static bool wait(time_point, const std::stop_token&) noexcept { return true; }
+            static bool wait(time_point) noexcept { return true; }
         };
         return always_first{};
     }
@@ -61,9 +62,9 @@ public:
     other_locks& operator=(const other_locks&) = delete;
     ~other_locks() = default;
 
-    auto stand_behind(std::string_view key, time_point since, time_point until) {
+    auto stand_behind(std::string_view key, time_point since, time_point until, const std::stop_token& stop) {
         auto& all = over_.waiting();
-        return typename std::remove_reference_t<decltype(all)>::place{all, key, since, until};
+        return typename std::remove_reference_t<decltype(all)>::place{all, key, since, until, stop};
     }
 
     lease_clock::duration latest_answer() { return over_.waiting().latest_answer; }

@@ -50,7 +50,7 @@ public:
             return false;
         }
         const auto deadline = limit.deadline.value_or(time_point::max());
-        waiter me{*this, deadline};
+        waiter me{*this, deadline, stop};
         for (;;) {
             {
                 const unlocked meanwhile{guard};
@@ -111,14 +111,16 @@ private:
     struct waiter {
         turn& of;
         time_point deadline;
+        const std::stop_token& stop;
         thread_id thread = calling_thread<Clock>();
         time_point since = Clock::now();
         std::optional<time_point> took_over_at{}; ///< see departure
         sleeper<Clock> bell{};
 
-        waiter(turn& its, time_point until)
+        waiter(turn& its, time_point until, const std::stop_token& its_stop)
             : of{its}
-            , deadline{until} {
+            , deadline{until}
+            , stop{its_stop} {
             of.waiters_.push_back(this);
         }
         waiter(const waiter&) = delete;

@@ -372,8 +372,8 @@ private:
         auto extra = take_open({}, std::min(now + busy_machine + round_trips_to_connect * trip, half_time), stop());
         bool is_admitted = false;
         if (!extra) {
-            typename crowds<Clock>::place in_line{waiting(), {}, now, half_time}; // no lock has the empty key
-            const bool has_turn = in_line.wait(half_time, stop());
+            typename crowds<Clock>::place in_line{waiting(), {}, now, half_time, stop()}; // no lock has the empty key
+            const bool has_turn = in_line.wait(half_time);
             // Nobody may be left to read the replies that make room, so the first in line has to look.
             for (const auto since = Clock::now(); has_turn && !extra && !stop().stop_requested();) {
                 is_admitted = here().admit_to_common(blocking);
