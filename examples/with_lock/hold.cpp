@@ -121,11 +121,7 @@ void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_
     const int ignored = std::max(signals.count(), 1);
     using clock = distlock::lease_clock;
     distlock::pool<>::borrower connection{redis};
-    // A connection that was begun during an outage has to time out before the next one can bring the undo.
-    const auto& limits = redis.how().options();
-    const auto time_outs = limits.command_timeout + (limits.tls ? 4 : 1) * limits.connect_timeout;
-    const auto give_up_at =
-        clock::now() + std::min(chosen.ttl, std::max<std::chrono::milliseconds>(time_outs + 1500ms, 6s));
+    const auto give_up_at = clock::now() + std::min(chosen.ttl, time_to_undo(redis.how().options()));
     do {
         clock::sleep_until(clock::now() + 100ms); // first, because the newest commands do not count
         if (connection.settle_releases(clock::now() + 100ms)) {

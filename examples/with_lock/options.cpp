@@ -61,9 +61,10 @@ If the second gets KILL, the first kills all its children, also those that it ha
 Send TERM to the first process: the second, which is the command's parent, ignores it.
 
 If the server stops answering while with_lock waits, it tries to undo its last attempt before it
-exits: for up to 8 s, or 23 s with TLS. A second signal ends that. It repeats a release for 5 s,
+exits: for up to 12 s, or 27 s with TLS. A second signal ends that. It repeats a release for 5 s,
 whatever signals it gets; if the server hangs, the last two tries each take up to 10 s more.
-Ctrl-C meanwhile does not change the exit status.
+Ctrl-C meanwhile does not change the exit status. Either way, the lock is freed if the server is back
+within 5 s. After a longer outage it may stay taken until its ttl is over.
 
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free

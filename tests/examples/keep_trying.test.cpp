@@ -2,10 +2,16 @@
 #include "../../examples/with_lock/keep_trying.hpp"
 
 #include "support/manual_clock.hpp"
+#include "transport/fake_server.hpp"
 
 #include <gtest/gtest.h>
 
+#include <array>
 #include <chrono>
+#include <functional>
+#include <memory>
+#include <string_view>
+#include <system_error>
 
 namespace distlock::test {
 namespace {
@@ -37,6 +43,28 @@ TEST_F(KeepTrying, gives_up_after_five_seconds) {
 TEST_F(KeepTrying, gives_up_when_the_lease_ends) {
     EXPECT_FALSE(with_lock::keep_trying<manual_clock>(manual_clock::start() + 2s, [] { return false; }));
     EXPECT_EQ(manual_clock::elapsed(), 2s);
+}
+
+TEST(TimeToUndo, outlasts_a_short_outage_in_which_logins_hang) {
+    for (const auto connect_timeout : {1s, 3s, 5s}) {
+        fake_server server;
+        server.is_silent = true;
+        const hiredis_options limits{.connect_timeout = connect_timeout, .command_timeout = 1500ms};
+        detail::borrower<one_thread_clock> connection{std::make_shared<detail::server_access<one_thread_clock>>(
+            detail::session{{}, limits, std::make_shared<fake_source>(server)})};
+        const auto begun = waiting_clock::now();
+        // Only a connection that begins after the outage gets answers.
+        const std::function<void()> ends_outage = [&] { server.is_silent = waiting_clock::now() < begun + 5s; };
+        std::error_code ec;
+        connection.entrust(std::array<std::string_view, 2>{"DEL", "k"}, {}, ec);
+        bool is_undone = false;
+        while (!is_undone && waiting_clock::now() < begun + with_lock::time_to_undo(limits)) {
+            server.while_connecting = ends_outage;
+            waiting_clock::time += 100ms;
+            is_undone = connection.settle_releases(waiting_clock::now() + 100ms);
+        }
+        EXPECT_TRUE(is_undone) << connect_timeout.count();
+    }
 }
 
 } // namespace
