@@ -118,6 +118,7 @@ extern "C" int LLVMFuzzerTestOneInput(const std::uint8_t* data, std::size_t size
         distlock::ask_all(each);
     }
     distlock::detail::highest_epoch_in(octets);
+    distlock::detail::own_epoch_in(octets);
     for (auto rest = octets; !rest.empty();) {
         distlock::read_all(distlock::detail::split_off(rest, '\n'));
     }

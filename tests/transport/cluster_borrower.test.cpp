@@ -1173,9 +1173,9 @@ TEST_F(ClusterAfterRelease, a_user_without_the_right_to_check_causes_no_search_f
         return "-NOPERM this user has no permissions to run the 'del' command\r\n";
     };
     const auto searches = [this] {
-        std::size_t count = 0;
+        std::ptrdiff_t count = 0;
         for (std::size_t node = 0; node < servers.size(); ++node) {
-            count += keys_sent_to(node, "CLUSTER").size();
+            count += std::ranges::count(keys_sent_to(node, "CLUSTER"), "SLOTS");
         }
         return count;
     };
@@ -1313,6 +1313,71 @@ TEST_F(ClusterAfterRelease, a_user_who_may_only_touch_the_locks_own_key_hears_of
     master = 5;
     watch_for(2s);
     EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"k"});
+}
+
+TEST_F(ClusterAfterRelease, a_repetition_that_has_followed_a_moving_slot_goes_to_that_nodes_successor_too) {
+    servers[0].answer = [](const test::resp::argv&) { return "-TRYAGAIN\r\n"; };
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "{k}moved"}, no_deadline, ec);
+    servers[0].answer = [](const test::resp::argv&) { return "-ASK 7629 n:4\r\n"; };
+    watch_for(1s);
+    ASSERT_TRUE(servers[4].has_heard({"DEL", "{k}moved"}));
+    hand_over_to(5);
+    watch_for(2s);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "{k}moved"}));
+}
+
+/// All nodes tell the epoch of node 0, which stays the master in their maps.
+class ClusterWithEpochs : public ClusterAfterRelease {
+protected:
+    ClusterWithEpochs() {
+        for (auto& each : servers) {
+            each.answer = [this, usual = each.answer](const test::resp::argv& words) {
+                const auto number = std::to_string(epoch);
+                return words.back() == "INFO" ? test::resp::encode(reply::string("cluster_my_epoch:" + number + "\r\n"))
+                       : words.back() == "NODES" && dates_maps
+                           ? test::resp::encode(reply::string("id n:0 master - 0 0 " + number + " connected\n"))
+                           : usual(words);
+            };
+        }
+    }
+    std::ptrdiff_t releases_of(const std::string& key) const { return std::ranges::count(keys_sent_to(0, "DEL"), key); }
+
+    int epoch = 0;
+    bool dates_maps = true;
+};
+
+TEST_F(ClusterWithEpochs, a_master_that_was_replaced_and_has_taken_over_again_gets_the_releases_once_more) {
+    epoch = 2;
+    watch_for(1500ms);
+    EXPECT_EQ(releases_of("k"), 2);
+    watch_for(5s);
+    EXPECT_EQ(releases_of("k"), 2);
+}
+
+TEST_F(ClusterWithEpochs, that_is_noticed_while_other_releases_show_that_it_is_alive) {
+    epoch = 2;
+    for (int i = 0; i < 3; ++i) {
+        release("other");
+        watch_for(1ms);
+    }
+    EXPECT_EQ(checks(), 0);
+    EXPECT_EQ(releases_of("k"), 2);
+}
+
+TEST_F(ClusterWithEpochs, each_epoch_counts_once_even_if_maps_have_no_date) {
+    dates_maps = false;
+    epoch = 2;
+    watch_for(5s);
+    EXPECT_EQ(releases_of("k"), 2);
+}
+
+TEST_F(ClusterWithEpochs, an_epoch_that_the_map_has_known_before_the_releases_means_nothing) {
+    watch_for(2min);
+    epoch = 2;
+    lock.doubt_master();
+    release("later");
+    watch_for(5s);
+    EXPECT_EQ(releases_of("later"), 1);
 }
 
 TEST_F(ClusterAfterRelease, only_the_latest_thousand_are_repeated) {

@@ -126,5 +126,12 @@ TEST(SlotMap, the_highest_config_epoch_dates_a_map) {
     EXPECT_EQ(highest_epoch_in(""), 0U);
 }
 
+TEST(SlotMap, a_node_tells_its_own_epoch) {
+    EXPECT_EQ(own_epoch_in("cluster_state:ok\r\ncluster_current_epoch:9\r\ncluster_my_epoch:7\r\ncluster_size:3\r\n"),
+              7U);
+    EXPECT_EQ(own_epoch_in("cluster_my_epoch:soon\r\n"), 0U);
+    EXPECT_EQ(own_epoch_in("NOPERM this user has no permissions to run the 'cluster|info' command"), 0U);
+}
+
 } // namespace
 } // namespace distlock::detail

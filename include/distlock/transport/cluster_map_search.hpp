@@ -43,7 +43,7 @@ public:
 
     struct result {
         std::vector<slot_range> ranges{};     ///< empty if there is no map
-        bool is_dated = false;                ///< its node has told us the map's epoch
+        std::uint64_t epoch = 0;              ///< of the map; 0 if its node has not told us
         std::vector<const node*> in_vain{};   ///< were asked, but have not given it
         std::string why = "no reply in time"; ///< there is no map
         std::optional<reply> refusal{};       ///< of a node that will never give it, as for a wrong password
@@ -134,7 +134,7 @@ private:
             found.ranges.clear();
             found.why = address + ": its map is older than ours";
         } else if (!found.ranges.empty()) {
-            found.is_dated = epoch != 0;
+            found.epoch = epoch;
             std::erase(found.in_vain, &one.to);
             found.refusal.reset();
         } else if (answer.is_error()) {

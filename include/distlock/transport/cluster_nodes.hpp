@@ -223,7 +223,8 @@ private:
         } else {
             const auto* const before = masters_[slot];
             learn(found.ranges);
-            has_dated_map_ = found.is_dated;
+            releases_.note_new_map(found.epoch);
+            has_dated_map_ = found.epoch != 0;
             failure_.reset();
             if (before == nullptr || masters_[slot] == before) {
                 // That node may be cut off, and out of date. So may most others: a failover only needs most masters. So all take turns.
@@ -277,7 +278,6 @@ private:
             each->to->here().close_idle();
             each->to->here().common.close_if_unused();
         }
-        releases_.note_new_map();
     }
 
     const std::function<session(const node_address&)> reach_;

@@ -73,7 +73,7 @@ public:
 
     /// Called when a node has carried out a release that was sent at `asked_at`.
     void note_done(stored_release what, const node& by, time_point asked_at, time_point first_done_at) {
-        recent_.try_emplace(&by, by).first->second.add(std::move(what), first_done_at);
+        recent_.try_emplace(&by, by).first->second.add(std::move(what), first_done_at, epoch_);
         if (learned_at_ >= asked_at) { // that map may have replaced the node before its answer came
             repeat_to_new_masters();
         }
@@ -88,12 +88,17 @@ public:
         bool may = false;
         for (auto& each : recent_) {
             may = each.second.may_be_replaced() || may;
+            if (each.second.has_new_epoch()) {
+                repeat(each.second);
+                may = true;
+            }
         }
         return may;
     }
     /// @}
 
-    void note_new_map() {
+    void note_new_map(std::uint64_t epoch) {
+        epoch_ = epoch;
         learned_at_ = Clock::now();
         repeat_to_new_masters();
     }
@@ -206,24 +211,26 @@ private:
         bool was_late = false; // its answer
     };
 
-    /// The newest releases go first, because replication has most likely missed those.
     void repeat_to_new_masters() {
         for (auto& each : recent_) {
             // A failover takes all slots. If the node still has some, it has moved the others itself, and their keys as they were. Or this map is
             // wrong, so its releases stay.
-            if (std::ranges::find(masters_, each.first) != masters_.end()) {
-                continue;
+            if (std::ranges::find(masters_, each.first) == masters_.end()) {
+                repeat(each.second);
             }
-            each.second.hand_out([&](stored_release& what, time_point done_at) {
-                if (masters_[what.slot()] == nullptr) {
-                    return false;
-                }
-                portions_.erase(masters_[what.slot()]);
-                releases_.push_front({.what = std::move(what), .done_at = done_at});
-                is_empty_ = false;
-                return true;
-            });
         }
+    }
+    /// The newest releases go first, because replication has most likely missed those.
+    void repeat(recent_releases<Clock>& all) {
+        all.hand_out([&](stored_release& what, time_point done_at) {
+            if (masters_[what.slot()] == nullptr) {
+                return false;
+            }
+            portions_.erase(masters_[what.slot()]);
+            releases_.push_front({.what = std::move(what), .done_at = done_at});
+            is_empty_ = false;
+            return true;
+        });
     }
 
     /// Called when a release has its reply, or will get none. Returns false if it has to be sent again.
@@ -235,9 +242,7 @@ private:
         if (const auto& answer = which.asked->answer; answer.is_error()) {
             return !protocol::may_release_later(answer.text(), now - which.kept_at);
         }
-        if (which.to == which.master) { // after ASK, each new map would repeat it
-            note_done(std::move(which.what), *which.to, which.asked_at, which.done_at.value_or(now));
-        }
+        note_done(std::move(which.what), *which.to, which.asked_at, which.done_at.value_or(now));
         return true;
     }
 
@@ -282,6 +287,7 @@ private:
     const std::vector<const node*>& masters_; // by slot
     std::list<release> releases_;
     time_point learned_at_{};                                // when the map arrived
+    std::uint64_t epoch_ = 0;                                // of the map
     std::map<const node*, portion> portions_;                // by the master that gets the repetitions
     std::map<const node*, recent_releases<Clock>> recent_;   // by the master that has carried them out
     std::map<const node*, time_point> silent_at_;            // see patience_at()

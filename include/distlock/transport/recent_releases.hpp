@@ -8,15 +8,16 @@
 #include "distlock/transport/cluster_map_search.hpp"
 #include "distlock/transport/question.hpp"
 #include "distlock/transport/slot.hpp"
+#include "distlock/transport/slot_map.hpp"
 #include "distlock/transport/stored_release.hpp"
 
 #include <algorithm>
 #include <array>
 #include <chrono>
 #include <cstddef>
+#include <cstdint>
 #include <iterator>
 #include <map>
-#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -30,15 +31,17 @@ class recent_releases {
 public:
     using time_point = lease_clock::time_point;
 
-    /// `master` has to outlive this object.
     explicit recent_releases(const cluster_node<Clock>& master)
-        : master_{master} {}
+        : over_{master.to} {}
 
     bool empty() const noexcept { return all_.empty(); }
 
     /// Called when the master has carried out a release. `first_done_at` is earlier than now if its predecessor had done so too.
-    void add(stored_release release, time_point first_done_at) {
+    void add(stored_release release, time_point first_done_at, std::uint64_t epoch_of_map) {
         constexpr std::size_t most = 1000;
+        if (all_.empty()) {
+            epoch_before_ = epoch_of_map;
+        }
         all_.emplace(first_done_at, std::move(release));
         if (all_.size() > most) {
             all_.erase(all_.begin());
@@ -56,11 +59,10 @@ public:
 
     /// Returns true if the master has failed the last check, or has not answered it for long. Begins the next one if that is due. Never waits.
     bool may_be_replaced() {
-        constexpr std::chrono::milliseconds between_checks{400};
         const auto now = Clock::now();
         bool has_failed = false;
         if (check_) {
-            over_->go_on();
+            over_.go_on();
             if (!check_->is_settled()) {
                 return now - checked_at_ >= between_checks;
             }
@@ -80,7 +82,30 @@ public:
         return has_failed;
     }
 
+    /// Returns true if the master has told a config epoch that is newer than the releases. Each failover raises it, so this shows a master that was
+    /// replaced and has taken over again. Asks again if that is due. Never waits.
+    ///
+    /// Call it after may_be_replaced(). A master that pauses writes would answer ahead of that check, and then seem to be well.
+    bool has_new_epoch() {
+        bool is_new = false;
+        if (info_) {
+            over_.go_on();
+            if (!info_->is_settled()) {
+                return false;
+            }
+            const auto told = own_epoch_in(std::exchange(info_, {})->answer.text());
+            is_new = !all_.empty() && told > epoch_before_ && std::exchange(last_new_epoch_, told) != told;
+        }
+        if (const auto now = Clock::now(); !all_.empty() && now - info_asked_at_ >= between_checks) {
+            info_ = over_.ask(std::array<std::string_view, 2>{"CLUSTER", "INFO"});
+            info_asked_at_ = now;
+        }
+        return is_new;
+    }
+
 private:
+    static constexpr std::chrono::milliseconds between_checks{400};
+
     /// Forgets what the replicas have by now. A master that is cut off from them goes on for the cluster-node-timeout: 15 s by default (redis.conf).
     void note_alive(time_point at) noexcept {
         constexpr std::chrono::minutes longest_lag{1};
@@ -103,7 +128,7 @@ private:
             }
         }
         if (!words[0].empty()) {
-            check_ = over_.emplace(master_.to).ask_to_release(std::array<std::string_view, 2>{words[0], words[1]});
+            check_ = over_.ask_to_release(std::array<std::string_view, 2>{words[0], words[1]});
         }
     }
 
@@ -113,13 +138,16 @@ private:
                              protocol::lacks_a_right(check.answer.text()));
     }
 
-    const cluster_node<Clock>& master_;
+    borrower<Clock> over_;
     std::multimap<time_point, stored_release> all_; // by when they were first carried out
     time_point alive_at_{};
     time_point checked_at_{};
     bool may_delete_ = true; // see begin_check()
-    std::optional<borrower<Clock>> over_;
     typename borrower<Clock>::handle check_;
+    typename borrower<Clock>::handle info_;
+    time_point info_asked_at_{};
+    std::uint64_t epoch_before_ = 0;   // the cluster's highest, by the map at the time of the oldest release
+    std::uint64_t last_new_epoch_ = 0; // that has_new_epoch() has reported
 };
 
 } // namespace distlock::detail

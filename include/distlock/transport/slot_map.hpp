@@ -145,4 +145,15 @@ inline std::uint64_t highest_epoch_in(std::string_view nodes) {
     return highest;
 }
 
+/// Reads the reply to CLUSTER INFO, and returns the node's config epoch or, for a replica, that of its master; 0 if it has none
+/// (cluster_my_epoch in Redis's cluster.c).
+inline std::uint64_t own_epoch_in(std::string_view info) {
+    while (!info.empty()) {
+        if (auto line = split_off(info, '\n'); split_off(line, ':') == "cluster_my_epoch") {
+            return number_in<std::uint64_t>(split_off(line, '\r')).value_or(0);
+        }
+    }
+    return 0;
+}
+
 } // namespace distlock::detail
