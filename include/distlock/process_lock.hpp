@@ -54,9 +54,9 @@ struct pass_options {
 /// refuses for now: only the thread that keeps asking knows that. In the first three seconds of an outage it may get false instead,
 /// because a waiter hears from the server only every second or two.
 ///
-/// The threads have one place in the server's line together. If one gives up, the next keeps that place, or takes the one of its own arrival if
-/// that is later. "Threads of one process" in waiting.md says which thread is next. If another lock object waits for the key over the same
-/// connection, that one goes first then.
+/// The threads have one place in the server's line together. While they keep giving up, each takes the place of the first of them, or that of
+/// its own arrival if this is later. "Threads of one process" in waiting.md says which thread is next. If another lock object waits for the key
+/// over the same connection, that one goes first then.
 ///
 /// A running thread may take the free lock before a thread that has waited for less than 2 ms. Otherwise it is first come, first
 /// served. A lease is passed on only with at least half of it left (see pass_options::need); if less is left, the lease is
@@ -276,7 +276,7 @@ private:
         if (begun >= gave_up_at_) {
             in_line_since_ = asked;
         } else {
-            limit.since = in_line_since_ = std::max(in_line_since_, begun);
+            limit.since = std::max(in_line_since_, begun);
         }
         const bool acquired = detail::acquire(lock_, limit, stop, ec, why);
         gave_up_at_ = acquired ? time_point::min() : Clock::now();
@@ -336,12 +336,12 @@ private:
     detail::turn<Clock> turn_;
     detail::outages<Clock> outages_{detail::reason_of(lock_, {})};
     // Only the thread whose turn it is uses the lock and these members.
-    bool is_changing_hands_ = false; // see undisturbed()
-    std::uint32_t passes_ = 0;       // how often this lease was passed on
-    duration need_{0};               // with less than this left, the lease is not passed on
-    time_point run_began_{};         // since then other processes have had no chance
-    time_point left_at_{};           // when the lock was last released
-    time_point in_line_since_{};
+    bool is_changing_hands_ = false;            // see undisturbed()
+    std::uint32_t passes_ = 0;                  // how often this lease was passed on
+    duration need_{0};                          // with less than this left, the lease is not passed on
+    time_point run_began_{};                    // since then other processes have had no chance
+    time_point left_at_{};                      // when the lock was last released
+    time_point in_line_since_{};                // when the first of the threads asked that have given up in a row
     time_point gave_up_at_ = time_point::min(); // if the last thread that asked did not get the lock
 };
 

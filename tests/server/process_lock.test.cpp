@@ -202,6 +202,49 @@ TEST_F(ProcessLockServer, a_thread_behind_one_that_gives_up_enters_the_line_by_t
     EXPECT_EQ(order, (std::vector<std::string>{"earlier", "sibling", "later"}));
 }
 
+// Otherwise short waits would send the process to the back again and again.
+TEST_F(ProcessLockServer, a_thread_does_not_lose_its_place_to_a_newer_one_that_asks_first_and_gives_up) {
+    member owner{server(), "k", {.ttl = 1min}};
+    member here{server(), "k", {.ttl = 1min}};
+    process_lock<decltype(here.lock), counting_clock> shared{here.lock};
+    member there{server(), "k", {.ttl = 1min}};
+    const auto in_line = [&](int count) {
+        return eventually([&] { return number({"ZCARD", "k:distlock.waiting{k}"}) == count; });
+    };
+    const auto gives_up = [&](const std::stop_token& stop) { EXPECT_THROW(shared.lock(stop), std::system_error); };
+    std::vector<std::string> order; // guarded by the lock
+    owner.lock.lock();
+    {
+        std::jthread first{gives_up};
+        EXPECT_TRUE(in_line(1));
+        std::jthread second{gives_up};
+        EXPECT_TRUE(eventually([&] { return counting_clock::waits == 1; }));
+        std::jthread sibling{[&](const std::stop_token& never) {
+            shared.lock(never);
+            order.emplace_back("sibling");
+            shared.unlock();
+        }};
+        EXPECT_TRUE(eventually([&] { return counting_clock::waits == 2; }));
+        leave_a_gap();
+        const std::jthread stranger{[&] {
+            const std::lock_guard guard{there.lock};
+            order.emplace_back("stranger");
+        }};
+        EXPECT_TRUE(in_line(2));
+        leave_a_gap();
+        std::jthread newest{gives_up};
+        EXPECT_TRUE(eventually([&] { return counting_clock::waits == 3; }));
+        for (auto* const each : {&first, &second, &newest}) {
+            each->request_stop();
+            each->join();
+        }
+        EXPECT_TRUE(in_line(2));
+        owner.lock.unlock();
+        sibling.join();
+    }
+    EXPECT_EQ(order, (std::vector<std::string>{"sibling", "stranger"}));
+}
+
 // Otherwise a process would get a turn for each of its threads, once one of them has given up.
 TEST_F(ProcessLockServer, a_thread_behind_one_that_gives_up_gets_no_better_place_than_that_had) {
     member here{server(), "k", {.ttl = 1min}};
