@@ -9,6 +9,7 @@
 #include "support/stub_server.hpp"
 
 #include <hiredis/hiredis.h>
+#include <poll.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -306,6 +307,19 @@ TEST_F(HiredisRef, AFullServerBreaksTheContext) {
     hiredis_ref redis{ours.get()};
     EXPECT_TRUE(run(redis, {"PING"}).is_error());
     EXPECT_NE(ours->err, 0);
+}
+
+TEST_F(HiredisRef, AFullServerIsNamedIfItHasSaidSoBeforeTheCall) {
+    EXPECT_TRUE(ask({"CONFIG", "SET", "maxclients", "1"}).is_status("OK"));
+    const auto ours = open();
+    pollfd refusal{.fd = ours->fd, .events = POLLIN, .revents = 0};
+    EXPECT_EQ(::poll(&refusal, 1, 60'000), 1);
+    EXPECT_TRUE(ask({"CONFIG", "SET", "maxclients", "1000"}).is_status("OK"));
+    hiredis_ref redis{ours.get()};
+    std::error_code ec;
+    run(redis, {"PING"}, ec);
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_EQ(redis.last_error(), "ERR max number of clients reached");
 }
 
 } // namespace
