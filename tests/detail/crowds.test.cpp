@@ -5,6 +5,7 @@
 
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <array>
 #include <chrono>
 #include <cstddef>
@@ -129,6 +130,24 @@ TEST_F(CrowdsAfterStops, one_that_had_a_second_to_ask_is_followed_by_the_oldest)
     test::manual_clock::advance(1s);
     stop(1);
     EXPECT_TRUE(has_turn(2));
+}
+
+// The newest may be one of many short waits, and would enter the line at the back.
+TEST_F(CrowdsAfterStops, after_two_in_a_row_the_first_is_next_that_has_waited_half_as_long_and_a_second_less) {
+    const auto next_after = [&](std::array<lease_clock::duration, 5> waited) {
+        std::ranges::generate(stops, [] { return std::stop_source{}; });
+        for (std::size_t i = 0; i < all.size(); ++i) {
+            all.at(i).emplace(waiting, "a", clock::now() - waited.at(i), no_deadline, stops.at(i).get_token());
+        }
+        stop(0);
+        stop(1);
+        const int next = has_turn(2) ? 2 : has_turn(3) ? 3 : 4;
+        std::ranges::for_each(all, [](auto& each) { each.reset(); });
+        return next;
+    };
+    EXPECT_EQ(next_after({7s, 6s, 3s, 2s, 0s}), 2);
+    EXPECT_EQ(next_after({7s, 6s, 3001ms, 2s, 0s}), 3);
+    EXPECT_EQ(next_after({2s, 1500ms, 501ms, 500ms, 0s}), 3);
 }
 
 TEST_F(CrowdsAfterStops, the_oldest_is_not_passed_over_if_it_cannot_be_stopped_and_has_a_second_left) {

@@ -57,6 +57,7 @@ public:
 
         const std::optional<time_point> deadline = limit.deadline; ///< then it asks the server once more itself
         std::optional<typename queue::iterator> place{};           ///< while it is queued
+        time_point since{};                                        ///< when it was queued
         std::optional<time_point> took_over_at{};                  ///< see departure
         std::stop_token stop{};
         std::optional<std::stop_callback<std::function<void()>>> on_stop{};
@@ -76,7 +77,7 @@ public:
             return;
         }
         who->place = others.insert(others.end(), who);
-        who->limit.since = on_.now();
+        who->limit.since = who->since = on_.now();
         who->alarm = on_.call_at(who->deadline.value_or(gives_up_at(*who, at->second)), call_for(who));
         who->on_stop.emplace(stop, call_for(who));
     }
@@ -96,7 +97,7 @@ private:
     static constexpr std::chrono::milliseconds last_chance{500};
 
     static time_point outage_since(const waiter& who, const line& in) noexcept {
-        return std::max(*who.limit.since, in.answered_at + longest_silence);
+        return std::max(who.since, in.answered_at + longest_silence);
     }
     static lease_clock::duration patience(const waiter& who) noexcept {
         return std::clamp(who.gives_up_after, {}, longest_ttl); // so that no time point overflows
@@ -108,7 +109,7 @@ private:
     void ask(waiter& who, typename lines::iterator at) {
         auto& in = at->second;
         auto& others = in.queued;
-        const bool had_time = !who.deadline || on_.now() < *who.deadline;
+        const bool had_a_chance = !who.stop.stop_requested() && (!who.deadline || on_.now() < *who.deadline);
         who.limit.answered_at = &in.answered_at;
         const auto met = who.ask(who, nullptr);
         if (!met.ec) {
@@ -137,8 +138,8 @@ private:
             return;
         }
         // Thousands may be cancelled or run out of time together. A search after each of them would take quadratic time.
-        const bool is_late = had_time && !was_stopped && (met.ec || (who.deadline && on_.now() >= *who.deadline));
-        const departure last{is_late, was_stopped, who.took_over_at};
+        const bool is_late = had_a_chance && !was_stopped && (met.ec || (who.deadline && on_.now() >= *who.deadline));
+        const departure last{is_late, had_a_chance && was_stopped, who.since, who.took_over_at};
         let_ask(next_waiter(others, last, on_.now(), [](const auto&) { return true; }), at,
                 has_given_up ? std::chrono::milliseconds::zero() : last_chance);
     }
@@ -153,7 +154,7 @@ private:
         // Not gives_up_at(), which guesses an outage from a silence. Here the first one has proved it.
         std::ranges::copy_if(others, std::back_inserter(due), [&](const auto& each) {
             return !each->deadline && (each->keys == first.keys || !may_be_its_keys) &&
-                   now - *each->limit.since >= patience(*each);
+                   now - each->since >= patience(*each);
         });
         for (const auto& each : due) {
             take(others, *each->place)->ask(*each, &met);

@@ -45,16 +45,16 @@ public:
     /// A thread's place among them, until it has the lock or gives up.
     class place {
     public:
-        /// `key` has to outlive it. `since`: when the thread began to wait, `until`: when it gives up.
-        place(crowds& in, std::string_view key, time_point since, time_point until, std::stop_token its_stop = {})
-            : deadline{until}
+        /// `key` has to outlive it. `from`: when the thread began to wait, `until`: when it gives up.
+        place(crowds& in, std::string_view key, time_point from, time_point until, std::stop_token its_stop = {})
+            : since{from}
+            , deadline{until}
             , stop{std::move(its_stop)}
             , in_{in}
-            , key_{key}
-            , since_{since} {
+            , key_{key} {
             const std::lock_guard guard{in_.monitor_};
             has_turn_ = std::ranges::none_of(in_.places_, [&](const place* each) { return each->key_ == key_; });
-            in_.places_.insert(std::ranges::upper_bound(in_.places_, since_, {}, &place::since_), this);
+            in_.places_.insert(std::ranges::upper_bound(in_.places_, since, {}, &place::since), this);
         }
         place(const place&) = delete;
         place& operator=(const place&) = delete;
@@ -74,6 +74,7 @@ public:
             return has_turn();
         }
 
+        const time_point since;
         const time_point deadline;
         const std::stop_token stop;
         std::optional<time_point> took_over_at{}; ///< see departure
@@ -88,7 +89,6 @@ public:
 
         crowds& in_;
         std::string_view key_;
-        time_point since_;
         bool has_turn_ = false;
         sleeper<Clock> bell_{};
     };
@@ -100,7 +100,8 @@ private:
             return;
         }
         const auto now = Clock::now();
-        const departure last{now >= leaving.deadline, leaving.stop.stop_requested(), leaving.took_over_at};
+        const departure last{now >= leaving.deadline, leaving.stop.stop_requested(), leaving.since,
+                             leaving.took_over_at};
         place& next = **next_waiter(places_, last, now, is_for_key);
         next.has_turn_ = true;
         next.bell_.call();

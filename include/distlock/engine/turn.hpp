@@ -63,6 +63,7 @@ public:
                 owner_ = me.thread;
             }
             if (is_mine()) {
+                owner_since_ = me.since;
                 owner_took_over_at_ = me.took_over_at;
                 return true;
             }
@@ -87,7 +88,7 @@ public:
     void choose_next(bool was_stopped) noexcept {
         const std::lock_guard guard{monitor_};
         if (!waiters_.empty()) {
-            const departure last{!was_stopped, was_stopped, owner_took_over_at_};
+            const departure last{!was_stopped, was_stopped, owner_since_, owner_took_over_at_};
             const auto found = next_waiter(waiters_, last, Clock::now(), [](const waiter*) { return true; });
             std::rotate(waiters_.begin(), found, found + 1);
         }
@@ -149,6 +150,8 @@ private:
     std::atomic<thread_id> owner_{nobody}; // only changed with monitor_ locked
     std::deque<waiter*> waiters_;
     waiter* called_ = nullptr; // was woken to compete for the mutex, and has not run yet
+    // See departure.
+    time_point owner_since_{};
     std::optional<time_point> owner_took_over_at_;
 };
 
