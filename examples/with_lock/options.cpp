@@ -63,8 +63,8 @@ Send TERM to the first process: the second, which is the command's parent, ignor
 If the server stops answering while with_lock waits, it tries to undo its last attempt before it
 exits: for up to 12 s, or 27 s with TLS. A second signal ends that. It repeats a release for 5 s,
 whatever signals it gets; if the server hangs, the last two tries each take up to 10 s more.
-Ctrl-C meanwhile does not change the exit status. Either way, the lock is freed if the server is back
-within 5 s. After a longer outage it may stay taken until its ttl is over.
+Ctrl-C meanwhile does not change the exit status. Both the undo and the release get through if the
+server is back within 5 s. After a longer outage the lock may stay taken until its ttl is over.
 
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free

@@ -1197,6 +1197,7 @@ TEST_F(ClusterAfterRelease, a_watchdog_sends_each_portion_soon_after_the_last_on
 
 TEST_F(ClusterAfterTakeover, a_release_is_repeated_if_the_old_masters_answer_comes_after_the_new_map) {
     const auto begun = test::waiting_clock::now();
+    test::waiting_clock::time += 1ms;
     ASSERT_EQ(master_by_new_map(), 0);
     nodes->note_done({del, slot_of("k")}, nodes->at({"n", 3}), begun);
     nodes->see_to_releases();
@@ -1280,6 +1281,7 @@ TEST_F(ClusterAfterTakeover, a_repetition_is_repeated_again_if_its_answer_comes_
     for (std::size_t i = 0; i < servers.size(); ++i) {
         give_map(i, 1, 3);
     }
+    test::waiting_clock::time += 1ms;
     ASSERT_EQ(master_by_new_map(), 1);
     nodes->see_to_releases(); // reads the answer
     nodes->see_to_releases();
@@ -1324,6 +1326,29 @@ TEST_F(ClusterAfterRelease, a_repetition_that_has_followed_a_moving_slot_goes_to
     hand_over_to(5);
     watch_for(2s);
     EXPECT_TRUE(servers[5].has_heard({"DEL", "{k}moved"}));
+}
+
+// Its replica may have missed that the key was migrated.
+TEST_F(ClusterAfterRelease, releases_that_have_followed_a_moving_slot_go_to_the_successor_of_its_source_too) {
+    servers[0].answer = [](const test::resp::argv&) { return "-TRYAGAIN\r\n"; };
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "{k}repeated"}, no_deadline, ec);
+    lock.receive(no_deadline, ec);
+    servers[0].answer = [](const test::resp::argv&) { return "-ASK 7629 n:4\r\n"; };
+    for (std::size_t node = 1; node < servers.size(); ++node) { // node 4 stays the master of slot 0
+        servers.at(node).answer = [this](const test::resp::argv& words) -> std::string {
+            return words[0] == "CLUSTER" ? "*2\r\n*3\r\n:0\r\n:0\r\n*2\r\n$1\r\nn\r\n:4\r\n"
+                                           "*3\r\n:1\r\n:16383\r\n*2\r\n$1\r\nn\r\n:" +
+                                               std::to_string(master) + "\r\n"
+                                         : ":1\r\n";
+        };
+    }
+    release("{k}moved");
+    watch_for(1s);
+    ASSERT_TRUE(servers[4].has_heard({"DEL", "{k}repeated"}));
+    hand_over_to(5);
+    watch_for(2s);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "{k}moved"}));
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "{k}repeated"}));
 }
 
 /// All nodes tell the epoch of node 0, which stays the master in their maps.
@@ -1374,10 +1399,27 @@ TEST_F(ClusterWithEpochs, each_epoch_counts_once_even_if_maps_have_no_date) {
 TEST_F(ClusterWithEpochs, an_epoch_that_the_map_has_known_before_the_releases_means_nothing) {
     watch_for(2min);
     epoch = 2;
+    for (auto& each : servers) {
+        each.delay = 1ms; // the release itself fetches the map first
+    }
     lock.doubt_master();
     release("later");
     watch_for(5s);
     EXPECT_EQ(releases_of("later"), 1);
+}
+
+TEST_F(ClusterWithEpochs, an_epoch_counts_if_the_map_that_knows_it_has_overtaken_the_answer_to_a_release) {
+    const auto nodes = make_nodes();
+    const auto begun = std::exchange(test::waiting_clock::time, test::waiting_clock::time + 1ms);
+    epoch = 2;
+    std::string why;
+    std::optional<reply> refusal;
+    const auto* const its_master = nodes->master_of(0, no_deadline, {}, why, refusal);
+    nodes->note_done({std::array<std::string_view, 2>{"DEL", "late"}, slot_of("late")}, *its_master, begun);
+    nodes->check_masters();
+    EXPECT_TRUE(nodes->check_masters());
+    nodes->see_to_releases();
+    EXPECT_EQ(releases_of("late"), 1);
 }
 
 TEST_F(ClusterAfterRelease, only_the_latest_thousand_are_repeated) {

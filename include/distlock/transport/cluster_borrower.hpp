@@ -111,8 +111,12 @@ public:
         if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
             // A master that fails at once costs the next release nothing, and may be back by then.
             here().keep(argv, last_slot_, attempt, trouble && (patience || Clock::now() - begun >= longest_farewell));
-        } else if (slot && last_ != nullptr && !answer.is_error()) {
-            here().note_done({argv, *slot}, *last_, begun);
+        } else if (slot && !answer.is_error()) {
+            for (const auto* const each : {last_, passed_on_by_}) {
+                if (each != nullptr) {
+                    here().note_done({argv, *slot}, *each, asked_at_);
+                }
+            }
             here().see_to_releases(); // this one may have to be repeated at once, and no command may follow
         }
         posted_.push_back({.answer = std::move(answer), .ec = trouble});
@@ -375,11 +379,12 @@ private:
         }
         here().see_to_releases();
         const auto begun = Clock::now();
+        passed_on_by_ = nullptr;
         const auto* to = here().master_of(*slot, deadline, stop, reason_, refusal_, true);
         for (int i = 0; to != nullptr && i < most_redirections; ++i) {
             here().see_to_releases(); // again: they may have a new master now
             // If we have to connect first, use only half of the time: the node may be gone, and the next one needs the rest.
-            const auto now = Clock::now();
+            const auto now = asked_at_ = Clock::now();
             const bool is_short = i == 0 && deadline > now && at(*to).has_to_connect();
             // Only for attempts: otherwise one slow node would keep a watchdog from noticing stops at all others.
             const bool is_attempt = protocol::takes_a_lock(argv);
@@ -397,6 +402,7 @@ private:
                 const auto& from = *std::exchange(to, &here().at(said->to));
                 if (said->is_ask) {
                     at(*to).ask_before_next();
+                    passed_on_by_ = &from;
                 } else if (here().has_recent_releases(from)) {
                     // Get the new map now: those releases may have to go first, and this command may be the last.
                     here().master_of(*slot, deadline, stop, reason_, refusal_, true);
@@ -430,6 +436,8 @@ private:
     std::uint64_t sent_ = 0;
     std::uint16_t last_slot_ = 0;
     const node* last_ = nullptr;
+    time_point asked_at_{};              // when follow() has last sent a command
+    const node* passed_on_by_ = nullptr; // the node that has answered that command with ASK
     // Where a node has last redirected a posted command for a slot.
     std::map<std::pair<std::uint16_t, const node*>, const node*> moves_;
     const std::stop_token* stop_ = nullptr;

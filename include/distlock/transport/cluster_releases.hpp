@@ -71,10 +71,12 @@ public:
         is_empty_ = false;
     }
 
-    /// Called when a node has carried out a release that was sent at `asked_at`.
+    /// Called when a node has carried out a release that was sent at `asked_at`. Also for one that has passed it on with ASK: its replica may not
+    /// know that the key has moved.
     void note_done(stored_release what, const node& by, time_point asked_at, time_point first_done_at) {
-        recent_.try_emplace(&by, by).first->second.add(std::move(what), first_done_at, epoch_);
-        if (learned_at_ >= asked_at) { // that map may have replaced the node before its answer came
+        const bool is_overtaken = learned_at_ > asked_at; // that map may be from after a failover
+        recent_.try_emplace(&by, by).first->second.add(std::move(what), first_done_at, is_overtaken ? 0 : epoch_);
+        if (is_overtaken) {
             repeat_to_new_masters();
         }
     }
@@ -241,6 +243,9 @@ private:
         silent_at_.erase(which.to);
         if (const auto& answer = which.asked->answer; answer.is_error()) {
             return !protocol::may_release_later(answer.text(), now - which.kept_at);
+        }
+        if (which.to != which.master && !which.done_at) { // only once, or copies would pile up there
+            note_done(which.what, *which.master, which.asked_at, now);
         }
         note_done(std::move(which.what), *which.to, which.asked_at, which.done_at.value_or(now));
         return true;

@@ -36,12 +36,11 @@ public:
 
     bool empty() const noexcept { return all_.empty(); }
 
-    /// Called when the master has carried out a release. `first_done_at` is earlier than now if its predecessor had done so too.
-    void add(stored_release release, time_point first_done_at, std::uint64_t epoch_of_map) {
+    /// Called when the master has carried out a release. `first_done_at` is earlier than now if its predecessor had done so too. `epoch` is the
+    /// cluster's highest from before the release; 0 if unknown.
+    void add(stored_release release, time_point first_done_at, std::uint64_t epoch) {
         constexpr std::size_t most = 1000;
-        if (all_.empty()) {
-            epoch_before_ = epoch_of_map;
-        }
+        epoch_before_ = all_.empty() ? epoch : std::min(epoch_before_, epoch);
         all_.emplace(first_done_at, std::move(release));
         if (all_.size() > most) {
             all_.erase(all_.begin());
@@ -146,7 +145,7 @@ private:
     typename borrower<Clock>::handle check_;
     typename borrower<Clock>::handle info_;
     time_point info_asked_at_{};
-    std::uint64_t epoch_before_ = 0;   // the cluster's highest, by the map at the time of the oldest release
+    std::uint64_t epoch_before_ = 0;   // the lowest that add() has got for them
     std::uint64_t last_new_epoch_ = 0; // that has_new_epoch() has reported
 };
 
