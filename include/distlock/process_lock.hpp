@@ -55,8 +55,7 @@ struct pass_options {
 /// because a waiter hears from the server only every second or two.
 ///
 /// The threads have one place in the server's line together. While they keep giving up, each takes the place of the first of them, or that of
-/// its own arrival if this is later. "Threads of one process" in waiting.md says which thread is next. If another lock object waits for the key
-/// over the same connection, that one goes first then.
+/// its own arrival if this is later. "Threads of one process" in waiting.md says which thread is next.
 ///
 /// A running thread may take the free lock before a thread that has waited for less than 2 ms. Otherwise it is first come, first
 /// served. A lease is passed on only with at least half of it left (see pass_options::need); if less is left, the lease is

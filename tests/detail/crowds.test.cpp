@@ -61,6 +61,20 @@ TEST(Crowds, who_has_waited_for_longest_is_next) {
     EXPECT_TRUE(has_turn(late));
 }
 
+TEST(Crowds, one_that_takes_over_from_another_queue_asks_too_if_it_has_waited_longest) {
+    all_waiters waiting;
+    const auto now = lease_clock::now();
+    std::optional<all_waiters::place> first{std::in_place, waiting, "a", now, no_deadline};
+    all_waiters::place as_old{waiting, "a", now, no_deadline, {}, true};
+    std::optional<all_waiters::place> older{std::in_place, waiting,           "a", now - 1s,
+                                            no_deadline,   std::stop_token{}, true};
+    EXPECT_TRUE(has_turn(*older));
+    older.reset();
+    EXPECT_FALSE(has_turn(as_old)) << "the first still asks";
+    first.reset();
+    EXPECT_TRUE(has_turn(as_old));
+}
+
 TEST(Crowds, after_one_that_has_run_out_of_time_the_first_with_enough_of_it_is_next) {
     all_waiters waiting;
     std::optional<all_waiters::place> first;

@@ -245,6 +245,41 @@ TEST_F(ProcessLockServer, a_thread_does_not_lose_its_place_to_a_newer_one_that_a
     EXPECT_EQ(order, (std::vector<std::string>{"sibling", "stranger"}));
 }
 
+// The other object takes over the connection's turn to ask before the next thread arrives.
+TEST_F(ProcessLockServer, keeps_its_place_ahead_of_another_lock_object_on_the_same_connection) {
+    hiredis_connection redis{server().url_unix()};
+    redis_lock owner{redis, "k", {.ttl = 1min}};
+    redis_lock wrapped{redis, "k", {.ttl = 1min, .owner = "shared"}};
+    process_lock<decltype(wrapped), counting_clock> shared{wrapped};
+    redis_lock other{redis, "k", {.ttl = 1min}};
+    const auto is_first_in_line = [&] {
+        const auto front = ask({"ZRANGE", "k:distlock.waiting{k}", "0", "0"});
+        return !front.elements().empty() && front.elements()[0].text().ends_with("|shared");
+    };
+    std::vector<std::string> order; // guarded by the lock
+    owner.lock();
+    {
+        std::jthread first{[&](const std::stop_token& stop) { EXPECT_THROW(shared.lock(stop), std::system_error); }};
+        EXPECT_TRUE(eventually(is_first_in_line));
+        const std::jthread sibling{[&] {
+            const std::lock_guard guard{shared};
+            order.emplace_back("sibling");
+        }};
+        EXPECT_TRUE(eventually([&] { return counting_clock::waits == 1; }));
+        leave_a_gap();
+        const std::jthread later{[&] {
+            const std::lock_guard guard{other};
+            order.emplace_back("other");
+        }};
+        leave_a_gap();
+        first.request_stop();
+        first.join();
+        EXPECT_TRUE(eventually(is_first_in_line));
+        owner.unlock();
+    }
+    EXPECT_EQ(order, (std::vector<std::string>{"sibling", "other"}));
+}
+
 // Otherwise a process would get a turn for each of its threads, once one of them has given up.
 TEST_F(ProcessLockServer, a_thread_behind_one_that_gives_up_gets_no_better_place_than_that_had) {
     member here{server(), "k", {.ttl = 1min}};

@@ -46,14 +46,20 @@ public:
     class place {
     public:
         /// `key` has to outlive it. `from`: when the thread began to wait, `until`: when it gives up.
-        place(crowds& in, std::string_view key, time_point from, time_point until, std::stop_token its_stop = {})
+        ///
+        /// `takes_over`: it follows a waiter of another queue, such as that of a process_lock. That one has passed the turn on before this one could
+        /// arrive. So if it has waited longest, it asks too, or that queue could miss every release.
+        place(crowds& in, std::string_view key, time_point from, time_point until, std::stop_token its_stop = {},
+              bool takes_over = false)
             : since{from}
             , deadline{until}
             , stop{std::move(its_stop)}
             , in_{in}
             , key_{key} {
             const std::lock_guard guard{in_.monitor_};
-            has_turn_ = std::ranges::none_of(in_.places_, [&](const place* each) { return each->key_ == key_; });
+            has_turn_ = std::ranges::none_of(in_.places_, [&](const place* each) {
+                return each->key_ == key_ && (!takes_over || each->since <= since);
+            });
             in_.places_.insert(std::ranges::upper_bound(in_.places_, since, {}, &place::since), this);
         }
         place(const place&) = delete;
@@ -96,7 +102,8 @@ public:
 private:
     void give_turn(const place& leaving) noexcept {
         const auto is_for_key = [&](const place* each) { return each->key_ == leaving.key_; };
-        if (std::ranges::none_of(places_, is_for_key)) {
+        const auto asks_too = [&](const place* each) { return each->has_turn_ && is_for_key(each); };
+        if (std::ranges::none_of(places_, is_for_key) || std::ranges::any_of(places_, asks_too)) {
             return;
         }
         const auto now = Clock::now();

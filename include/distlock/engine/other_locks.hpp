@@ -27,7 +27,7 @@ public:
 
     /// Returns a place among the threads that wait for the key.
     static auto stand_behind(std::string_view /*key*/, time_point /*since*/, time_point /*until*/,
-                             const std::stop_token& /*stop*/) noexcept {
+                             const std::stop_token& /*stop*/, bool /*takes_over*/) noexcept {
         struct always_first {
             static bool wait(time_point) noexcept { return true; }
         };
@@ -62,9 +62,10 @@ public:
     other_locks& operator=(const other_locks&) = delete;
     ~other_locks() = default;
 
-    auto stand_behind(std::string_view key, time_point since, time_point until, const std::stop_token& stop) {
+    auto stand_behind(std::string_view key, time_point since, time_point until, const std::stop_token& stop,
+                      bool takes_over) {
         auto& all = over_.waiting();
-        return typename std::remove_reference_t<decltype(all)>::place{all, key, since, until, stop};
+        return typename std::remove_reference_t<decltype(all)>::place{all, key, since, until, stop, takes_over};
     }
 
     lease_clock::duration latest_answer() { return over_.waiting().latest_answer; }
