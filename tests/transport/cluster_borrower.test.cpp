@@ -1351,6 +1351,23 @@ TEST_F(ClusterAfterRelease, releases_that_have_followed_a_moving_slot_go_to_the_
     EXPECT_TRUE(servers[5].has_heard({"DEL", "{k}repeated"}));
 }
 
+TEST_F(ClusterAfterRelease, a_master_that_was_replaced_during_a_long_pause_does_not_make_us_forget) {
+    test::waiting_clock::time += 2min;
+    hand_over_to(5);
+    watch_for(1500ms);
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"k"});
+}
+
+TEST_F(ClusterAfterRelease, old_releases_are_forgotten_even_if_each_new_one_follows_a_pause) {
+    for (int i = 0; i < 3; ++i) {
+        test::waiting_clock::time += 40s;
+        release("newer");
+    }
+    hand_over_to(5);
+    watch_for(1500ms);
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys(3, "newer"));
+}
+
 /// All nodes tell the epoch of node 0, which stays the master in their maps.
 class ClusterWithEpochs : public ClusterAfterRelease {
 protected:

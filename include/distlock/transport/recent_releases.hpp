@@ -105,10 +105,22 @@ public:
 private:
     static constexpr std::chrono::milliseconds between_checks{400};
 
-    /// Forgets what the replicas have by now. A master that is cut off from them goes on for the cluster-node-timeout: 15 s by default (redis.conf).
+    /// After a silence the master may have been replaced. Then the slot map and its epoch need some time to show that, so nothing more is forgotten
+    /// meanwhile.
     void note_alive(time_point at) noexcept {
-        constexpr std::chrono::minutes longest_lag{1};
+        constexpr std::chrono::seconds a_while{5};
+        if (at - alive_at_ > a_while) {
+            forget_replicated();
+            back_at_ = at;
+        }
         alive_at_ = std::max(alive_at_, at);
+        if (alive_at_ - back_at_ >= a_while) {
+            forget_replicated();
+        }
+    }
+    /// Forgets what the replicas have by now. A master that is cut off from them goes on for the cluster-node-timeout: 15 s by default (redis.conf).
+    void forget_replicated() noexcept {
+        constexpr std::chrono::minutes longest_lag{1};
         while (!all_.empty() && alive_at_ - all_.begin()->first > longest_lag) {
             all_.erase(all_.begin());
         }
@@ -140,6 +152,7 @@ private:
     borrower<Clock> over_;
     std::multimap<time_point, stored_release> all_; // by when they were first carried out
     time_point alive_at_{};
+    time_point back_at_{}; // after the last silence
     time_point checked_at_{};
     bool may_delete_ = true; // see begin_check()
     typename borrower<Clock>::handle check_;
