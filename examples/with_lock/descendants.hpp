@@ -6,8 +6,9 @@
 
 namespace with_lock {
 
-/// How long an inner with_lock is spared after its command has got KILL, so that it can release its lock.
-constexpr std::chrono::seconds time_to_release{2};
+/// How long an inner with_lock is spared after its command has got KILL, so that it can release its lock. That covers the longest
+/// time_to_undo() without TLS.
+constexpr std::chrono::seconds time_to_release{12};
 
 /// From now on this process adopts its orphaned descendants, so that signal_descendants() still finds them. Throws
 /// std::runtime_error if there is no /proc in which to find them, or too few free file descriptors.

@@ -161,7 +161,7 @@ void supervision::wait_for_news(duration longest) {
 void supervision::end_all() {
     const auto begun = lease_clock::now();
     const auto kill_at = std::min(begun + margin_ / 2, lease_.valid_until - margin_ / 2);
-    const auto give_up_at = std::max(begun, kill_at) + 10s;
+    const auto give_up_at = std::max(begun, kill_at) + time_to_release + 2s;
     signal_descendants({SIGTERM, SIGCONT}); // a suspended process needs CONT to notice TERM
     while (has_children()) {
         const auto now = lease_clock::now();

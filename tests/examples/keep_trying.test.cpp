@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: MIT
 #include "../../examples/with_lock/keep_trying.hpp"
+#include "../../examples/with_lock/descendants.hpp"
 
 #include "support/manual_clock.hpp"
 #include "transport/fake_server.hpp"
@@ -65,6 +66,10 @@ TEST(TimeToUndo, outlasts_a_short_outage_in_which_logins_hang) {
         }
         EXPECT_TRUE(is_undone) << connect_timeout.count();
     }
+}
+
+TEST(TimeToUndo, ends_before_an_outer_with_lock_kills_the_inner_one) {
+    EXPECT_LT(with_lock::time_to_undo({.connect_timeout = 5s}), with_lock::time_to_release);
 }
 
 } // namespace
