@@ -1439,6 +1439,39 @@ TEST_F(ClusterWithEpochs, an_epoch_counts_if_the_map_that_knows_it_has_overtaken
     EXPECT_EQ(releases_of("late"), 1);
 }
 
+TEST_F(ClusterWithEpochs, a_release_stays_with_its_master_if_a_new_epoch_has_sent_it_after_a_moving_slot) {
+    for (auto& each : servers) { // node 4 stays the master of slot 0
+        each.answer = [this, is_source = &each == servers.data(), usual = each.answer](const test::resp::argv& words) {
+            return words.back() == "SLOTS" ? "*2\r\n*3\r\n:0\r\n:0\r\n*2\r\n$1\r\nn\r\n:4\r\n"
+                                             "*3\r\n:1\r\n:16383\r\n*2\r\n$1\r\nn\r\n:" +
+                                                 std::to_string(master) + "\r\n"
+                   : is_source && words[0] == "DEL" ? "-ASK 7629 n:4\r\n"
+                                                    : usual(words);
+        };
+    }
+    epoch = 2;
+    watch_for(2s);
+    ASSERT_TRUE(servers[4].has_heard({"DEL", "k"}));
+    hand_over_to(5);
+    watch_for(2s);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+}
+
+TEST_F(ClusterAfterRelease, copies_do_not_pile_up_while_a_slot_moves_to_an_empty_node) {
+    servers[0].answer = [usual = servers[0].answer](const test::resp::argv& words) {
+        return words[0] == "DEL" ? "-ASK 7629 n:4\r\n" : usual(words);
+    };
+    release("{k}moved");
+    for (int i = 0; i < 5; ++i) {
+        lock.doubt_master();
+        lock.execute(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec);
+        watch_for(1s);
+    }
+    hand_over_to(5);
+    watch_for(2s);
+    EXPECT_EQ(std::ranges::count(keys_sent_to(5, "DEL"), "{k}moved"), 2) << "one from each node";
+}
+
 TEST_F(ClusterAfterRelease, only_the_latest_thousand_are_repeated) {
     for (int i = 0; i < 1000; ++i) {
         release(std::to_string(i));

@@ -91,7 +91,7 @@ public:
         for (auto& each : recent_) {
             may = each.second.may_be_replaced() || may;
             if (each.second.has_new_epoch()) {
-                repeat(each.second);
+                repeat(*each.first, each.second);
                 may = true;
             }
         }
@@ -203,6 +203,7 @@ private:
         stored_release what;
         handle undoes{};
         std::optional<time_point> done_at{}; // by an earlier master
+        const node* done_by = nullptr;       // that master
         time_point kept_at = Clock::now();
         time_point asked_at{};
         std::chrono::milliseconds pause{100}; // between two tries at the same master
@@ -218,18 +219,18 @@ private:
             // A failover takes all slots. If the node still has some, it has moved the others itself, and their keys as they were. Or this map is
             // wrong, so its releases stay.
             if (std::ranges::find(masters_, each.first) == masters_.end()) {
-                repeat(each.second);
+                repeat(*each.first, each.second);
             }
         }
     }
     /// The newest releases go first, because replication has most likely missed those.
-    void repeat(recent_releases<Clock>& all) {
+    void repeat(const node& from, recent_releases<Clock>& all) {
         all.hand_out([&](stored_release& what, time_point done_at) {
             if (masters_[what.slot()] == nullptr) {
                 return false;
             }
             portions_.erase(masters_[what.slot()]);
-            releases_.push_front({.what = std::move(what), .done_at = done_at});
+            releases_.push_front({.what = std::move(what), .done_at = done_at, .done_by = &from});
             is_empty_ = false;
             return true;
         });
@@ -244,10 +245,12 @@ private:
         if (const auto& answer = which.asked->answer; answer.is_error()) {
             return !protocol::may_release_later(answer.text(), now - which.kept_at);
         }
-        if (which.to != which.master && !which.done_at) { // only once, or copies would pile up there
-            note_done(which.what, *which.master, which.asked_at, now);
+        const auto first_done_at = which.done_at.value_or(now);
+        // If this is the importing node's copy, the source still has its own.
+        if (which.to != which.master && which.to != which.done_by) {
+            note_done(which.what, *which.master, which.asked_at, first_done_at);
         }
-        note_done(std::move(which.what), *which.to, which.asked_at, which.done_at.value_or(now));
+        note_done(std::move(which.what), *which.to, which.asked_at, first_done_at);
         return true;
     }
 
