@@ -1457,7 +1457,7 @@ TEST_F(ClusterWithEpochs, a_release_stays_with_its_master_if_a_new_epoch_has_sen
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
 }
 
-TEST_F(ClusterAfterRelease, copies_do_not_pile_up_while_a_slot_moves_to_an_empty_node) {
+TEST_F(ClusterAfterRelease, an_empty_node_that_receives_a_slot_has_not_been_replaced) {
     servers[0].answer = [usual = servers[0].answer](const test::resp::argv& words) {
         return words[0] == "DEL" ? "-ASK 7629 n:4\r\n" : usual(words);
     };
@@ -1467,9 +1467,30 @@ TEST_F(ClusterAfterRelease, copies_do_not_pile_up_while_a_slot_moves_to_an_empty
         lock.execute(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec);
         watch_for(1s);
     }
+    EXPECT_EQ(std::ranges::count(keys_sent_to(4, "DEL"), "{k}moved"), 1);
     hand_over_to(5);
     watch_for(2s);
     EXPECT_EQ(std::ranges::count(keys_sent_to(5, "DEL"), "{k}moved"), 2) << "one from each node";
+}
+
+TEST_F(ClusterAfterRelease, a_node_that_receives_a_slot_and_loses_its_others_has_been_replaced) {
+    int other = 4; // the master of slot 0
+    for (auto& each : servers) {
+        each.answer = [&other, is_source = &each == servers.data(),
+                       usual = each.answer](const test::resp::argv& words) {
+            const auto port = std::to_string(other);
+            return words.back() == "SLOTS" ? "*2\r\n*3\r\n:0\r\n:0\r\n*2\r\n$1\r\nn\r\n:" + port +
+                                                 "\r\n*3\r\n:1\r\n:16383\r\n*2\r\n$1\r\nn\r\n:0\r\n"
+                   : is_source && words[0] == "DEL" ? "-ASK 7629 n:" + port + "\r\n"
+                                                    : usual(words);
+        };
+    }
+    lock.doubt_master();
+    release("{k}moved");
+    other = 5;
+    servers[4].is_silent = true;
+    watch_for(3s);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "{k}moved"}));
 }
 
 TEST_F(ClusterAfterRelease, only_the_latest_thousand_are_repeated) {

@@ -111,12 +111,8 @@ public:
         if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
             // A master that fails at once costs the next release nothing, and may be back by then.
             here().keep(argv, last_slot_, attempt, trouble && (patience || Clock::now() - begun >= longest_farewell));
-        } else if (slot && !answer.is_error()) {
-            for (const auto* const each : {last_, passed_on_by_}) {
-                if (each != nullptr) {
-                    here().note_done({argv, *slot}, *each, asked_at_);
-                }
-            }
+        } else if (slot && last_ != nullptr && !answer.is_error()) {
+            here().note_done({argv, *slot}, *last_, asked_at_, passed_on_by_);
             here().see_to_releases(); // this one may have to be repeated at once, and no command may follow
         }
         posted_.push_back({.answer = std::move(answer), .ec = trouble});

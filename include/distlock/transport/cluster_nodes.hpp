@@ -164,9 +164,9 @@ public:
         const std::lock_guard guard{monitor_};
         releases_.keep(argv, slot, std::move(undoes), is_silent);
     }
-    void note_done(stored_release what, const node& by, time_point asked_at) {
+    void note_done(stored_release what, const node& by, time_point asked_at, const node* source = nullptr) {
         const std::lock_guard guard{monitor_};
-        releases_.note_done(std::move(what), by, asked_at, Clock::now());
+        releases_.note_done(std::move(what), by, source, asked_at, Clock::now());
     }
     bool has_recent_releases(const node& by) {
         const std::lock_guard guard{monitor_};

@@ -71,11 +71,18 @@ public:
         is_empty_ = false;
     }
 
-    /// Called when a node has carried out a release that was sent at `asked_at`. Also for one that has passed it on with ASK: its replica may not
-    /// know that the key has moved.
-    void note_done(stored_release what, const node& by, time_point asked_at, time_point first_done_at) {
+    /// Called when a node has carried out a release that was sent at `asked_at`. If `source` has passed it on with ASK, it is kept for that node too,
+    /// whose replica may not know that the key has moved.
+    void note_done(stored_release what, const node& by, const node* source, time_point asked_at,
+                   time_point first_done_at) {
         const bool is_overtaken = learned_at_ > asked_at; // that map may be from after a failover
-        recent_.try_emplace(&by, by).first->second.add(std::move(what), first_done_at, is_overtaken ? 0 : epoch_);
+        const auto keep_for = [&](const node& its, typename recent_releases<Clock>::entry copy) {
+            recent_.try_emplace(&its, its).first->second.add(std::move(copy), first_done_at, is_overtaken ? 0 : epoch_);
+        };
+        if (source != nullptr) {
+            keep_for(*source, {what});
+        }
+        keep_for(by, {std::move(what), source != nullptr && !has_slots(by) ? source : nullptr});
         if (is_overtaken) {
             repeat_to_new_masters();
         }
@@ -91,7 +98,7 @@ public:
         for (auto& each : recent_) {
             may = each.second.may_be_replaced() || may;
             if (each.second.has_new_epoch()) {
-                repeat(*each.first, each.second);
+                repeat(each.second);
                 may = true;
             }
         }
@@ -203,7 +210,6 @@ private:
         stored_release what;
         handle undoes{};
         std::optional<time_point> done_at{}; // by an earlier master
-        const node* done_by = nullptr;       // that master
         time_point kept_at = Clock::now();
         time_point asked_at{};
         std::chrono::milliseconds pause{100}; // between two tries at the same master
@@ -214,23 +220,26 @@ private:
         bool was_late = false; // its answer
     };
 
+    bool has_slots(const node& which) const { return std::ranges::find(masters_, &which) != masters_.end(); }
+
     void repeat_to_new_masters() {
         for (auto& each : recent_) {
             // A failover takes all slots. If the node still has some, it has moved the others itself, and their keys as they were. Or this map is
             // wrong, so its releases stay.
-            if (std::ranges::find(masters_, each.first) == masters_.end()) {
-                repeat(*each.first, each.second);
+            if (!has_slots(*each.first)) {
+                repeat(each.second);
             }
         }
     }
     /// The newest releases go first, because replication has most likely missed those.
-    void repeat(const node& from, recent_releases<Clock>& all) {
-        all.hand_out([&](stored_release& what, time_point done_at) {
-            if (masters_[what.slot()] == nullptr) {
+    void repeat(recent_releases<Clock>& all) {
+        all.hand_out([&](auto& each, time_point done_at) {
+            const auto* const to = masters_[each.what.slot()];
+            if (to == nullptr || to == each.source) { // the source would only send it back
                 return false;
             }
-            portions_.erase(masters_[what.slot()]);
-            releases_.push_front({.what = std::move(what), .done_at = done_at, .done_by = &from});
+            portions_.erase(to);
+            releases_.push_front({.what = std::move(each.what), .done_at = done_at});
             is_empty_ = false;
             return true;
         });
@@ -245,12 +254,8 @@ private:
         if (const auto& answer = which.asked->answer; answer.is_error()) {
             return !protocol::may_release_later(answer.text(), now - which.kept_at);
         }
-        const auto first_done_at = which.done_at.value_or(now);
-        // If this is the importing node's copy, the source still has its own.
-        if (which.to != which.master && which.to != which.done_by) {
-            note_done(which.what, *which.master, which.asked_at, first_done_at);
-        }
-        note_done(std::move(which.what), *which.to, which.asked_at, first_done_at);
+        note_done(std::move(which.what), *which.to, which.to != which.master ? which.master : nullptr, which.asked_at,
+                  which.done_at.value_or(now));
         return true;
     }
 

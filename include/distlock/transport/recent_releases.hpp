@@ -31,6 +31,12 @@ class recent_releases {
 public:
     using time_point = lease_clock::time_point;
 
+    struct entry {
+        stored_release what;
+        /// If this master had no slots, and was receiving its first one: the node that the slot came from.
+        const cluster_node<Clock>* source = nullptr;
+    };
+
     explicit recent_releases(const cluster_node<Clock>& master)
         : over_{master.to} {}
 
@@ -38,7 +44,7 @@ public:
 
     /// Called when the master has carried out a release. `first_done_at` is earlier than now if its predecessor had done so too. `epoch` is the
     /// cluster's highest from before the release; 0 if unknown.
-    void add(stored_release release, time_point first_done_at, std::uint64_t epoch) {
+    void add(entry release, time_point first_done_at, std::uint64_t epoch) {
         constexpr std::size_t most = 1000;
         epoch_before_ = all_.empty() ? epoch : std::min(epoch_before_, epoch);
         all_.emplace(first_done_at, std::move(release));
@@ -131,7 +137,7 @@ private:
     void begin_check() {
         std::array<std::string, 2> words;
         for (auto each = all_.rbegin(); each != all_.rend() && words[0] != "DEL"; ++each) {
-            const auto release = each->second.argv();
+            const auto release = each->second.what.argv();
             if (const auto keys = keys_of(release); !keys.empty() && may_delete_ && has_side_keys(keys.front())) {
                 words = {"DEL", own_side_key(keys.front(), "check")};
             } else if (!keys.empty()) { // we know no other name in its slot, or may not use it
@@ -150,7 +156,7 @@ private:
     }
 
     borrower<Clock> over_;
-    std::multimap<time_point, stored_release> all_; // by when they were first carried out
+    std::multimap<time_point, entry> all_; // by when they were first carried out
     time_point alive_at_{};
     time_point back_at_{}; // after the last silence
     time_point checked_at_{};
