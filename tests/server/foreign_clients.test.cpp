@@ -82,5 +82,53 @@ TEST_P(ForeignClients, WouldLoseUpdatesIfWeLockedSomethingElse) { EXPECT_GT(lost
 INSTANTIATE_TEST_SUITE_P(, ForeignClients, ::testing::ValuesIn(clients()),
                          [](const auto& each) { return std::filesystem::path{each.param}.stem().string(); });
 
+/// The fair_lock of commit dd6492c has handed the lock over to a waiter, who has to pop it from a list.
+class OldestFairLock : public server_test {
+protected:
+    void SetUp() override {
+        server_test::SetUp();
+        ask({"SET", key, baton, "PX", "600000"});
+        ask({"RPUSH", grant, baton + ":1799000000000:600000:0"});
+    }
+    bool is_granted() {
+        hiredis_connection conn{server().url_unix()};
+        return redis_lock{conn, key}.try_lock_for(200ms);
+    }
+
+    const std::string key = "{orders}:42";
+    const std::string grant = key + ":distlock.grant";
+    const std::string baton = std::string(32, 'b');
+};
+
+TEST_F(OldestFairLock, AHandOverThatNobodyHasPoppedIsTakenBack) {
+    hiredis_connection conn{server().url_unix()};
+    redis_lock lock{conn, key};
+    ASSERT_TRUE(lock.try_lock_for(patience));
+    EXPECT_TRUE(ask({"LPOP", grant}).is_nil()) << "whoever pops it would be a second owner";
+}
+
+TEST_F(OldestFairLock, WhoeverHasPoppedItKeepsTheLock) {
+    ask({"LPOP", grant});
+    EXPECT_FALSE(is_granted());
+    EXPECT_EQ(text({"GET", key}), baton);
+}
+
+TEST_F(OldestFairLock, AnEarlierHandOverSaysNothingAboutTheOwner) {
+    const std::string owner(32, 'c');
+    ask({"SET", key, owner, "PX", "600000"});
+    EXPECT_FALSE(is_granted());
+    EXPECT_EQ(text({"GET", key}), owner);
+}
+
+TEST_F(OldestFairLock, TheLockStaysIfWeMayNotDeleteTheHandOver) {
+    ask({"ACL", "SETUSER", "reader", "on", ">word", "+@all", "~" + key, "~" + key + ":distlock.[wa]*"});
+    auto where = parse_url(server().url_unix());
+    where.user = "reader";
+    where.password = "word";
+    hiredis_connection conn{where};
+    EXPECT_FALSE((redis_lock{conn, key}.try_lock_for(200ms)));
+    EXPECT_EQ(text({"GET", key}), baton);
+}
+
 } // namespace
 } // namespace distlock::test

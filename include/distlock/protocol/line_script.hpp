@@ -210,11 +210,24 @@ local function overtaken_at(left)
   return tonumber(at or 0)
 end
 
+-- On a key with a hash tag, the fair_lock of commit dd6492c takes our waiters for its own. It sets the lock to a new token, and pushes that to
+-- a list. Whoever pops it is the owner, so until then there is none.
+local function take_back()
+  if holders < alone or ours or waiting:sub(-7) ~= 'waiting' then return end
+  local grant = waiting:sub(1, -8) .. 'grant'
+  local first = pcall_('exists', grant) == 1 and pcall_('lindex', grant, 0)
+  if type(first) == 'string' and first:sub(1, #held + 1) == held .. ':' and pcall_('del', grant) == 1 then
+    call('del', lock)
+    held, holders = false, 0
+  end
+end
+
 local limit, waited, responds = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6])
 local function must_wait() return not ours and (holders >= limit or waiter(0)) end
 for i = 1, #KEYS, step do
   waiting, asked = KEYS[i + 1], KEYS[i + 2]
   look_at(i)
+  take_back()
   -- Clients that poll with SET NX need a chance too. So once a second, the first in the line does not get the lock when its turn comes, but
   -- leaves it free for 25 ms. Then 'free' is that time with a minus. The next second only begins with the next turn, so nobody gives way twice.
   -- A call lasts for a second at most. Anything longer is a lease, whose question a proxy has sent twice. After a min_hold there is no call.
@@ -312,6 +325,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "b3b314e925043c100e01db5ef68ca881e2530e9a"};
+inline constexpr script line_script{line_text.text(), "ee86115e2b9c8a130aa5645529dbd0b2313e77c2"};
 
 } // namespace distlock::protocol
