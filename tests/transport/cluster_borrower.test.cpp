@@ -1458,6 +1458,10 @@ TEST_F(ClusterWithEpochs, a_release_stays_with_its_master_if_a_new_epoch_has_sen
 }
 
 TEST_F(ClusterAfterRelease, an_empty_node_that_receives_a_slot_has_not_been_replaced) {
+    servers[4].answer = [is_asking = false, usual = servers[4].answer](const test::resp::argv& words) mutable {
+        const bool was_asking = std::exchange(is_asking, words[0] == "ASKING");
+        return words[0] == "DEL" && !was_asking ? "-MOVED 7629 n:0\r\n" : usual(words);
+    };
     servers[0].answer = [usual = servers[0].answer](const test::resp::argv& words) {
         return words[0] == "DEL" ? "-ASK 7629 n:4\r\n" : usual(words);
     };
@@ -1471,6 +1475,19 @@ TEST_F(ClusterAfterRelease, an_empty_node_that_receives_a_slot_has_not_been_repl
     hand_over_to(5);
     watch_for(2s);
     EXPECT_EQ(std::ranges::count(keys_sent_to(5, "DEL"), "{k}moved"), 2) << "one from each node";
+}
+
+// No slot map shows that, because neither node has slots.
+TEST_F(ClusterAfterRelease, a_release_goes_to_the_successor_of_an_empty_node_that_was_receiving_its_slot) {
+    int receiver = 4;
+    servers[0].answer = [&receiver, usual = servers[0].answer](const test::resp::argv& words) {
+        return words[0] == "DEL" ? "-ASK 7629 n:" + std::to_string(receiver) + "\r\n" : usual(words);
+    };
+    release("{k}moved");
+    receiver = 5;
+    servers[4].is_silent = true;
+    watch_for(3s);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "{k}moved"}));
 }
 
 TEST_F(ClusterAfterRelease, a_node_that_receives_a_slot_and_loses_its_others_has_been_replaced) {

@@ -76,7 +76,7 @@ public:
     void note_done(stored_release what, const node& by, const node* source, time_point asked_at,
                    time_point first_done_at) {
         const bool is_overtaken = learned_at_ > asked_at; // that map may be from after a failover
-        const auto keep_for = [&](const node& its, typename recent_releases<Clock>::entry copy) {
+        const auto keep_for = [&](const node& its, entry copy) {
             recent_.try_emplace(&its, its).first->second.add(std::move(copy), first_done_at, is_overtaken ? 0 : epoch_);
         };
         if (source != nullptr) {
@@ -96,9 +96,13 @@ public:
     bool may_have_new_master() {
         bool may = false;
         for (auto& each : recent_) {
-            may = each.second.may_be_replaced() || may;
+            if (each.second.may_be_replaced()) {
+                // No map shows that a node without slots was replaced, but the source sends us to its successor.
+                repeat(each.second, [](const entry& its) { return its.source != nullptr; });
+                may = true;
+            }
             if (each.second.has_new_epoch()) {
-                repeat(each.second);
+                repeat(each.second, [](const entry&) { return true; });
                 may = true;
             }
         }
@@ -185,6 +189,8 @@ public:
     }
 
 private:
+    using entry = typename recent_releases<Clock>::entry;
+
     /// How many octets of repetitions may be under way to a node. On a slow link, a whole portion would make each renewal time out. So it shrinks with
     /// each late answer, and grows back with the others.
     class portion {
@@ -227,15 +233,17 @@ private:
             // A failover takes all slots. If the node still has some, it has moved the others itself, and their keys as they were. Or this map is
             // wrong, so its releases stay.
             if (!has_slots(*each.first)) {
-                repeat(each.second);
+                // A source that still has the slot would only send the release back.
+                repeat(each.second, [this](const entry& its) { return masters_[its.what.slot()] != its.source; });
             }
         }
     }
     /// The newest releases go first, because replication has most likely missed those.
-    void repeat(recent_releases<Clock>& all) {
-        all.hand_out([&](auto& each, time_point done_at) {
+    template <class Predicate>
+    void repeat(recent_releases<Clock>& all, Predicate is_due) {
+        all.hand_out([&](entry& each, time_point done_at) {
             const auto* const to = masters_[each.what.slot()];
-            if (to == nullptr || to == each.source) { // the source would only send it back
+            if (to == nullptr || !is_due(each)) {
                 return false;
             }
             portions_.erase(to);

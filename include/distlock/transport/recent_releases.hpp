@@ -136,8 +136,10 @@ private:
     /// (getNodeByQuery() in Redis's cluster.c).
     void begin_check() {
         std::array<std::string, 2> words;
+        bool is_asking = false;
         for (auto each = all_.rbegin(); each != all_.rend() && words[0] != "DEL"; ++each) {
             const auto release = each->second.what.argv();
+            is_asking = each->second.source != nullptr;
             if (const auto keys = keys_of(release); !keys.empty() && may_delete_ && has_side_keys(keys.front())) {
                 words = {"DEL", own_side_key(keys.front(), "check")};
             } else if (!keys.empty()) { // we know no other name in its slot, or may not use it
@@ -145,6 +147,9 @@ private:
             }
         }
         if (!words[0].empty()) {
+            if (is_asking) { // or it would answer MOVED, as it does when it has been replaced
+                over_.ask_before_next();
+            }
             check_ = over_.ask_to_release(std::array<std::string_view, 2>{words[0], words[1]});
         }
     }
