@@ -526,6 +526,28 @@ TEST_F(Watchdog, a_fork_in_the_middle_of_a_callback_does_the_child_no_harm) {
     slow.may_go = true;
 }
 
+TEST_F(Watchdog, a_child_may_return_from_a_callback_that_the_destructor_has_called) {
+    struct : observer {
+        pid_t child = -1;
+        void released(std::string_view, release_outcome, duration) override {
+            eventually(others_sleep, 1s); // see in_a_fork()
+            child = ::fork();
+        }
+    } forking;
+    {
+        lock_type lock{redis, "k", {.observe = &forking}};
+        lock.lock();
+        lock.unlock();
+        ASSERT_EQ(forking.child, -1) << "unlock() does not wait for the reply";
+    }
+    if (forking.child == 0) {
+        ::_exit(0);
+    }
+    int status = -1;
+    ASSERT_EQ(::waitpid(forking.child, &status, 0), forking.child);
+    EXPECT_EQ(status, 0);
+}
+
 TEST_F(Watchdog, a_child_that_destroys_an_inherited_lock_still_renews_its_own) {
     auto options = watched();
     options.ttl = 3s;
