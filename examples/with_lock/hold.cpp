@@ -92,9 +92,10 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
 
 /// Signals do not end it: a service that is stopped should not leave its lock taken.
 template <class Lock>
-distlock::release_outcome release(Lock& lock) {
+distlock::release_outcome release(Lock& lock, const options& chosen) {
     auto outcome = distlock::release_outcome::unknown;
-    keep_trying(lock.valid_until(), [&] {
+    // The key may outlast valid_until(), if the server has carried out a renewal whose answer was lost.
+    keep_trying(distlock::lease_clock::now() + chosen.ttl, [&] {
         std::error_code ec;
         outcome = lock.release(ec);
         return !ec;
@@ -199,7 +200,7 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     const auto last = command.read_last_word();
     if (last == last_word::gave_up) {
         const auto without_trouble = lock.last_error();
-        release(lock); // now, because the supervisor may not end for as long as stderr blocks
+        release(lock, chosen); // now, because the supervisor may not end for as long as stderr blocks
         const int code = command.wait();
         if (lock.last_error() != without_trouble) { // the renewals have probably failed for the same reason
             std::cerr << "with_lock: release " + lock.last_error() + '\n';
@@ -208,7 +209,7 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     }
     const auto release_and_report = [&] {
         const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
-        const auto outcome = release(lock);
+        const auto outcome = release(lock, chosen);
         if (!is_overdue) { // otherwise only the supervisor knows whether the command has ended in time
             report(outcome, lock, chosen);
         }

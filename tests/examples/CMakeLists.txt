@@ -23,7 +23,7 @@ distlock_example_test(cron)
 foreach(case IN ITEMS sale choice no_lock flags terminal interrupted killed own_server no_server)
     distlock_example_test(seckill ${case})
 endforeach()
-foreach(case IN ITEMS exclusion fair together exit_codes command inspect signals killed deleted taken outage unnoticed terminal suspended
+foreach(case IN ITEMS exclusion fair together exit_codes command inspect signals killed deleted taken outage renewed_unheard unnoticed terminal suspended
                  nested hidden others few_files no_queued_signals full_stderr blip undo installed tls cluster no_server flags)
     distlock_example_test(with_lock ${case})
 endforeach()

@@ -533,6 +533,18 @@ deleted | taken | outage)
         ;;
     esac
     ;;
+renewed_unheard)
+    # A renewal whose answer was lost has moved the key's end. So the release goes on after the lease has ended by our clock.
+    start_server
+    start --ttl 5s job -- sh -c "echo >$folder/runs; exec sleep 100"
+    eventually there runs
+    printf '%s\n' multi 'pexpire job 600000' 'set lease 1 px 5500' 'config set min-replicas-to-write 1' exec | cli >"$folder/multi"
+    lease_is_over() { [[ $(cli exists lease) == 0 ]]; }
+    eventually lease_is_over
+    cli config set min-replicas-to-write 0 >/dev/null
+    ends 'a command whose renewals fail' 124
+    lock_is_free || fail 'the key has stayed'
+    ;;
 hidden)
     # With hidepid, /proc does not list a program that its user may run but not read.
     unshare --mount mount -t proc -o hidepid=2 proc /proc 2>"$folder/unshare" || exit 77 # it takes root
