@@ -663,7 +663,8 @@ undo)
     cli client pause 100000 write >"$folder/pause"
     start -n job -- true
     eventually logins_over 2
-    kill -TERM "$pid"
+    # Two at once count as one: an outer with_lock passes on what the whole process group has got.
+    kill -STOP "$pid" && kill -HUP "$pid" && kill -TERM "$pid" && kill -CONT "$pid"
     eventually logins_over 3
     cli client unpause >"$folder/pause"
     ends 'an undo that got TERM' 125
