@@ -103,6 +103,16 @@ distlock::release_outcome release(Lock& lock, const options& chosen) {
     return outcome;
 }
 
+/// Prints the latest error of a release, and what has become of the lock.
+template <class Lock>
+void report_trouble(distlock::release_outcome outcome, const Lock& lock) {
+    using distlock::release_outcome;
+    std::cerr << "with_lock: release " + lock.last_error() +
+                     (outcome == release_outcome::unknown    ? ": the lock may stay taken until its ttl is over\n"
+                      : outcome == release_outcome::released ? ": a later try got through\n"
+                                                             : ": the lease is over by now\n");
+}
+
 template <class Lock>
 void report(distlock::release_outcome outcome, const Lock& lock, const options& chosen) {
     switch (outcome) {
@@ -112,14 +122,13 @@ void report(distlock::release_outcome outcome, const Lock& lock, const options& 
     case distlock::release_outcome::taken:
         return complain(chosen, "it was lost before the command ended: another one may have run meanwhile");
     case distlock::release_outcome::unknown:
-        std::cerr << "with_lock: release " + lock.last_error() + ": the lock may stay taken until its ttl is over\n";
+        report_trouble(outcome, lock);
     }
 }
 
-/// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives. A signal
-/// ends the wait for that, but never the first one: a service that is stopped should not leave its lock taken.
+/// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives. Only a second
+/// Ctrl-C ends the wait for that: a service that is stopped should not leave its lock taken.
 void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_relay& signals) {
-    const int ignored = std::max(signals.count(), 1);
     using clock = distlock::lease_clock;
     distlock::pool<>::borrower connection{redis};
     const auto give_up_at = clock::now() + std::min(chosen.ttl, time_to_undo(redis.how().options()));
@@ -128,7 +137,7 @@ void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_
         if (connection.settle_releases(clock::now() + 100ms)) {
             return;
         }
-    } while (clock::now() < give_up_at && signals.count() <= ignored);
+    } while (clock::now() < give_up_at && !signals.user_insists());
     complain(chosen, "an earlier attempt was not answered: the lock may stay taken until its ttl is over");
 }
 
@@ -200,10 +209,11 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     const auto last = command.read_last_word();
     if (last == last_word::gave_up) {
         const auto without_trouble = lock.last_error();
-        release(lock, chosen); // now, because the supervisor may not end for as long as stderr blocks
+        const auto outcome =
+            release(lock, chosen); // now, because the supervisor may not end for as long as stderr blocks
         const int code = command.wait();
         if (lock.last_error() != without_trouble) { // the renewals have probably failed for the same reason
-            std::cerr << "with_lock: release " + lock.last_error() + '\n';
+            report_trouble(outcome, lock);
         }
         return code;
     }

@@ -61,11 +61,11 @@ If the second gets KILL, the first kills all its children, also those that it ha
 Send TERM to the first process: the second, which is the command's parent, ignores it.
 
 If the server stops answering while with_lock waits, it tries to undo its last attempt before it
-exits: for up to 12 s, or 27 s with TLS. A second signal ends that, if it comes at least half a
-second after the first. It repeats a release for 5 s, whatever signals it gets; if the server hangs,
-the last two tries each take up to 10 s more.
-Ctrl-C meanwhile does not change the exit status. Both the undo and the release get through if the
-server is back within 5 s. After a longer outage the lock may stay taken until its ttl is over.
+exits: for up to 12 s, or 27 s with TLS. Only a second Ctrl-C ends that. It repeats a release for
+5 s, whatever signals it gets; if the server hangs, the last two tries each take up to 10 s more.
+Ctrl-C during the release does not change the exit status. Both the undo and the release get through
+if the server is back within 5 s, and neither is repeated for longer than the ttl. After a longer
+outage the lock may stay taken until its ttl is over.
 
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free

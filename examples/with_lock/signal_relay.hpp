@@ -5,7 +5,6 @@
 #include "supervisor.hpp"
 
 #include <atomic>
-#include <chrono>
 #include <csignal>
 #include <stop_token>
 #include <thread>
@@ -29,13 +28,11 @@ public:
                 if (signal > 0 && !is_over_) { // not when Ctrl-Z and fg have interrupted the call
                     const bool from_outer =
                         signal == own_signal() && got.si_code == SI_QUEUE && got.si_value.sival_int == end_your_command;
-                    if (!from_outer) { // that one comes again and again
-                        note_signal();
-                    }
+                    const bool from_terminal = (signal == SIGINT || signal == SIGQUIT) && got.si_code == SI_KERNEL;
+                    typed_ += from_terminal ? 1 : 0;
                     stop_.request_stop();
-                    const bool from_keyboard = signal == SIGINT || signal == SIGQUIT;
                     to.tell({.signal = from_outer ? SIGTERM : signal,
-                             .from_terminal = from_keyboard && got.si_code == SI_KERNEL,
+                             .from_terminal = from_terminal,
                              .from_outer = from_outer});
                 }
             }
@@ -51,26 +48,16 @@ public:
 
     /// Stopped when a signal has come.
     std::stop_token stop_token() const { return stop_.get_token(); }
-    /// How many have come. Those within half a second count as one, because an outer with_lock passes on a signal that the whole process group got.
-    int count() const { return count_; }
+    /// True after a second Ctrl-C. Other signals do not count: a single hang-up, or a kill of the process group, can bring several.
+    bool user_insists() const { return typed_ >= 2; }
 
     /// True if this process has got SIGINT. Read it only after the relay is destroyed.
     static inline bool was_interrupted = false;
 
 private:
-    using clock = std::chrono::steady_clock;
-
-    void note_signal() {
-        if (const auto now = clock::now(); count_ == 0 || now - counted_at_ >= std::chrono::milliseconds{500}) {
-            counted_at_ = now;
-            ++count_;
-        }
-    }
-
     sigset_t signals_;
     std::stop_source stop_;
-    std::atomic<int> count_{0};
-    clock::time_point counted_at_{};
+    std::atomic<int> typed_{0};
     std::atomic<bool> is_over_{false};
     std::thread thread_;
 };

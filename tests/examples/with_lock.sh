@@ -530,6 +530,7 @@ deleted | taken | outage)
         kill -CONT "$server"
         eventually lock_is_free
         lose 'the lock could not be renewed in time' 3 kill -KILL "$server"
+        expect_part 'the warning' "$(<"$folder/err")" 'may stay taken'
         ;;
     esac
     ;;
@@ -544,6 +545,7 @@ renewed_unheard)
     cli config set min-replicas-to-write 0 >/dev/null
     ends 'a command whose renewals fail' 124
     lock_is_free || fail 'the key has stayed'
+    expect_part 'the message' "$(<"$folder/err")" 'a later try got through'
     ;;
 hidden)
     # With hidepid, /proc does not list a program that its user may run but not read.
@@ -663,13 +665,26 @@ undo)
     cli client pause 100000 write >"$folder/pause"
     start -n job -- true
     eventually logins_over 2
-    # Two at once count as one: an outer with_lock passes on what the whole process group has got.
-    kill -STOP "$pid" && kill -HUP "$pid" && kill -TERM "$pid" && kill -CONT "$pid"
+    kill -HUP "$pid"
     eventually logins_over 3
+    kill -TERM "$pid" # a hang-up or a wrapper can send several
+    eventually logins_over 4
     cli client unpause >"$folder/pause"
     ends 'an undo that got TERM' 125
     [[ $(<"$folder/err") != *'may stay taken'* ]] || fail 'the undo was given up'
     lock_is_free || fail 'the lock is still taken'
+
+    # The second Ctrl-C ends it, also if both come before it begins.
+    cli config resetstat >"$folder/pause"
+    cli client pause 100000 write >"$folder/pause"
+    open_terminal "'$with_lock' -n job -- true"
+    for logins in 0 1; do
+        eventually logins_over "$logins"
+        printf '\003' >&9
+    done
+    ends 'an undo that got Ctrl-C twice' 130
+    expect_part 'its warning' "$(<"$folder/screen")" 'may stay taken'
+    ! logins_over 5 || fail 'it went on with the undo'
     ;;
 unnoticed)
     # The command has ended before anybody noticed.
