@@ -1490,6 +1490,22 @@ TEST_F(ClusterAfterRelease, a_release_goes_to_the_successor_of_an_empty_node_tha
     EXPECT_TRUE(servers[5].has_heard({"DEL", "{k}moved"}));
 }
 
+TEST_F(ClusterAfterRelease, a_source_that_keeps_naming_a_dead_node_gets_repetitions_for_a_minute) {
+    servers[0].answer = [usual = servers[0].answer](const test::resp::argv& words) {
+        return words[0] == "DEL" ? "-ASK 7629 n:4\r\n" : usual(words);
+    };
+    const auto sent = [this] { return std::ranges::count(keys_sent_to(0, "DEL"), "{k}moved"); };
+    release("{k}moved");
+    servers[4].is_silent = true;
+    watch_for(45s);
+    const auto early = sent();
+    watch_for(30s);
+    const auto all = sent();
+    EXPECT_GT(all, early);
+    watch_for(30s);
+    EXPECT_EQ(sent(), all);
+}
+
 TEST_F(ClusterAfterRelease, a_node_that_receives_a_slot_and_loses_its_others_has_been_replaced) {
     int other = 4; // the master of slot 0
     for (auto& each : servers) {

@@ -256,7 +256,8 @@ private:
     /// Called when a release has its reply, or will get none. Returns false if it has to be sent again.
     bool conclude(release& which, time_point now) {
         if (which.asked->ec) {
-            return false;
+            // If a move is left open, the source may name a dead node for ever. It should not get a mere repetition again and again.
+            return which.done_at && which.to != which.master && now - which.kept_at > std::chrono::minutes{1};
         }
         silent_at_.erase(which.to);
         if (const auto& answer = which.asked->answer; answer.is_error()) {
