@@ -112,7 +112,7 @@ TEST_F(RedisLock, an_unlock_that_releases_nothing_does_not_end_a_round_of_std_lo
     }
     blocking_lock first{redis, "k", {.ttl = 10s}};
     redis.expect(set(capture(token)));
-    first.lock(ec);
+    EXPECT_TRUE(first.try_lock_for(1s));
     order.note_taken<manual_clock>(first);
     blocking_lock{redis, "other"}.unlock();
     EXPECT_GT(order.begin_try("z", manual_clock::now()), 0s);

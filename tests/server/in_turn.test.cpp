@@ -20,9 +20,13 @@
 #include <array>
 #include <atomic>
 #include <chrono>
+#include <cstdint>
 #include <memory>
 #include <mutex>
+#include <stdexcept>
 #include <string>
+#include <string_view>
+#include <system_error>
 #include <thread>
 #include <vector>
 
@@ -135,29 +139,70 @@ TEST_F(InTurn, also_who_only_polls) {
     is_over = true;
 }
 
-TEST_F(InTurn, std_lock_needs_few_rounds_in_opposite_orders) {
-    struct counted_lock : redis_lock<hiredis_connection> {
-        using redis_lock::redis_lock;
+/// Threads take two keys with std::scoped_lock, half of them in each order. `Lock` has a constructor like redis_lock's.
+template <class Lock>
+void expect_few_rounds(const std::string& url, const hiredis_options& options) {
+    constexpr int each = 10;
+    constexpr int most_rounds = 8 * each;
+    struct counted_lock : Lock {
+        using Lock::Lock;
         void lock() {
-            ++rounds;
-            redis_lock::lock();
+            if (++rounds > most_rounds) { // it might never end
+                throw std::runtime_error{"too many rounds"};
+            }
+            Lock::lock();
         }
         int rounds = 0;
     };
-    constexpr int each = 10;
     std::vector<std::jthread> threads;
     for (int i = 0; i < 2 * loops; ++i) {
         threads.emplace_back([&, i] {
-            hiredis_connection redis{url, patient};
+            hiredis_connection redis{url, options};
             counted_lock first{redis, i % 2 == 0 ? "a" : "b"};
             counted_lock second{redis, i % 2 == 0 ? "b" : "a"};
-            for (int turn = 0; turn < each; ++turn) {
-                const std::scoped_lock both{first, second};
-                EXPECT_TRUE(first.extend() && second.extend());
-            }
-            EXPECT_LE(first.rounds + second.rounds, 8 * each);
+            const auto take_turns = [&] {
+                for (int turn = 0; turn < each; ++turn) {
+                    const std::scoped_lock both{first, second};
+                    EXPECT_TRUE(first.extend() && second.extend());
+                }
+            };
+            EXPECT_NO_THROW(take_turns());
+            EXPECT_LE(first.rounds + second.rounds, most_rounds);
         });
     }
+}
+
+TEST_F(InTurn, std_lock_needs_few_rounds_in_opposite_orders) {
+    expect_few_rounds<redis_lock<hiredis_connection>>(url, patient);
+}
+
+// A recursive_lock in turn calls its lock's forms with an error_code.
+TEST_F(InTurn, std_lock_needs_few_rounds_over_the_forms_with_an_error_code) {
+    struct adapter : recursive_lock<redis_lock<hiredis_connection>> {
+        using recursive_lock::recursive_lock;
+        void lock() {
+            recursive_lock::lock(ec);
+            EXPECT_FALSE(ec);
+        }
+        bool try_lock() { return recursive_lock::try_lock(ec); }
+        std::error_code ec;
+    };
+    expect_few_rounds<adapter>(url, patient);
+}
+
+TEST_F(InTurn, std_lock_needs_few_rounds_if_an_observer_takes_another_lock) {
+    struct locking_observer : observer {
+        locking_observer(hiredis_connection& redis, const std::string& key)
+            : journal{redis, key} {}
+        void acquired(std::string_view, duration, std::uint64_t) override { const std::lock_guard guard{journal}; }
+        redis_lock<hiredis_connection> journal;
+    };
+    struct observed_lock : private locking_observer, redis_lock<hiredis_connection> {
+        observed_lock(hiredis_connection& redis, const std::string& key)
+            : locking_observer{redis, "journal of " + key}
+            , redis_lock{redis, key, {.observe = this}} {}
+    };
+    expect_few_rounds<observed_lock>(url, patient);
 }
 
 TEST(InTurnOnSeveralMasters, every_one_has_a_share) {

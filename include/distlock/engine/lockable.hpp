@@ -12,6 +12,7 @@
 #include <stop_token>
 #include <string>
 #include <system_error>
+#include <utility>
 
 namespace distlock::detail {
 
@@ -30,36 +31,19 @@ class lockable {
 public:
     void lock() { lock(std::stop_token{}); }
     void lock(std::error_code& ec) { lock(std::stop_token{}, ec); }
-    void lock(const std::stop_token& stop) {
-        auto& order = per_thread<lock_order>();
-        order.template begin_round<Clock>(self().key(), stop);
-        acquire_or_throw("lock", {}, stop);
-        order.template note_taken<Clock>(self());
-    }
-    void lock(const std::stop_token& stop, std::error_code& ec) { self().acquire({}, stop, ec, nullptr); }
+    void lock(const std::stop_token& stop) { or_throw("lock", &lockable::lock_in_order, stop); }
+    void lock(const std::stop_token& stop, std::error_code& ec) { lock_in_order(stop, ec, nullptr); }
 
     [[nodiscard]] bool try_lock() { return try_lock(std::stop_token{}); }
-    [[nodiscard]] bool try_lock(const std::stop_token& callers) {
-        auto& order = per_thread<lock_order>();
-        const auto now = Clock::now();
-        const auto limit = wait_limit::after(now, order.begin_try(self().key(), now));
-        const auto stop = limit.waits && !callers.stop_possible() ? order.stop() : callers;
-        std::error_code trouble; // a short wait gives the server less time than a plain try does
-        bool acquired = limit.waits && self().acquire(limit, stop, trouble, nullptr);
-        if (!limit.waits || trouble) {
-            acquired = acquire_or_throw("try_lock", wait_limit::once(), stop);
-        }
-        acquired ? order.template note_taken<Clock>(self()) : order.template note_busy<Clock>(self().key());
-        return acquired;
+    [[nodiscard]] bool try_lock(const std::stop_token& stop) {
+        return or_throw("try_lock", &lockable::try_in_order, stop);
     }
     bool try_lock(std::error_code& ec) { return try_lock(std::stop_token{}, ec); }
-    bool try_lock(const std::stop_token& stop, std::error_code& ec) {
-        return self().acquire(wait_limit::once(), stop, ec, nullptr);
-    }
+    bool try_lock(const std::stop_token& stop, std::error_code& ec) { return try_in_order(stop, ec, nullptr); }
 
     template <class Rep, class Period>
     [[nodiscard]] bool try_lock_for(const std::chrono::duration<Rep, Period>& wait, const std::stop_token& stop = {}) {
-        return acquire_or_throw("try_lock_for", wait_limit::after(Clock::now(), wait), stop);
+        return or_throw("try_lock_for", &lockable::within, wait_limit::after(Clock::now(), wait), stop);
     }
     template <class Rep, class Period>
     bool try_lock_for(const std::chrono::duration<Rep, Period>& wait, std::error_code& ec) {
@@ -75,7 +59,7 @@ public:
     [[nodiscard]] bool try_lock_until(const std::chrono::time_point<Source, Duration>& deadline,
                                       const std::stop_token& stop = {}) {
         const auto wait = time_left<Clock>(deadline);
-        return acquire_or_throw("try_lock_until", wait_limit::after(Clock::now(), wait), stop);
+        return or_throw("try_lock_until", &lockable::within, wait_limit::after(Clock::now(), wait), stop);
     }
     template <class Source, class Duration>
     bool try_lock_until(const std::chrono::time_point<Source, Duration>& deadline, std::error_code& ec) {
@@ -105,18 +89,64 @@ protected:
 private:
     Lock& self() noexcept { return static_cast<Lock&>(*this); }
 
-    bool acquire_or_throw(const char* operation, const wait_limit& limit, const std::stop_token& stop);
+    /// The thread's lock_order, taken away for the length of one call. A wrapper or a callback may take other locks meanwhile, and those are no part
+    /// of the caller's std::lock.
+    struct borrowed_order : lock_order {
+        borrowed_order()
+            : lock_order{std::exchange(per_thread<lock_order>(), {})} {}
+        borrowed_order(const borrowed_order&) = delete;
+        borrowed_order& operator=(const borrowed_order&) = delete;
+        ~borrowed_order() { per_thread<lock_order>() = std::move(*this); }
+    };
+
+    bool within(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why);
+    bool lock_in_order(const std::stop_token& stop, std::error_code& ec, std::string* why);
+    bool try_in_order(const std::stop_token& callers, std::error_code& ec, std::string* why);
+
+    template <class Member, class... Arguments>
+    bool or_throw(const char* operation, Member acquire, const Arguments&... arguments) {
+        std::error_code ec;
+        std::string why;
+        const bool acquired = (this->*acquire)(arguments..., ec, &why);
+        if (ec) {
+            throw std::system_error{ec, operation + (' ' + why)};
+        }
+        return acquired;
+    }
 };
 
-// Not inline: see compiled.hpp.
+// These three are not inline: see compiled.hpp.
 template <class Lock, class Clock>
-bool lockable<Lock, Clock>::acquire_or_throw(const char* operation, const wait_limit& limit,
-                                             const std::stop_token& stop) {
-    std::error_code ec;
-    std::string why;
-    const bool acquired = self().acquire(limit, stop, ec, &why);
-    if (ec) {
-        throw std::system_error{ec, operation + (' ' + why)};
+bool lockable<Lock, Clock>::within(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec,
+                                   std::string* why) {
+    return self().acquire(limit, stop, ec, why);
+}
+
+template <class Lock, class Clock>
+bool lockable<Lock, Clock>::lock_in_order(const std::stop_token& stop, std::error_code& ec, std::string* why) {
+    borrowed_order order;
+    order.template begin_round<Clock>(self().key(), stop);
+    const bool acquired = within({}, stop, ec, why);
+    if (acquired) {
+        order.template note_taken<Clock>(self());
+    }
+    return acquired;
+}
+
+template <class Lock, class Clock>
+bool lockable<Lock, Clock>::try_in_order(const std::stop_token& callers, std::error_code& ec, std::string* why) {
+    borrowed_order order;
+    const auto now = Clock::now();
+    const auto limit = wait_limit::after(now, order.begin_try(self().key(), now));
+    const auto stop = limit.waits && !callers.stop_possible() ? order.stop() : callers;
+    bool acquired = limit.waits && within(limit, stop, ec, nullptr);
+    if (!limit.waits || ec) { // a short wait gives the server less time than a plain try does
+        acquired = within(wait_limit::once(), stop, ec, why);
+    }
+    if (acquired) {
+        order.template note_taken<Clock>(self());
+    } else if (!ec) {
+        order.template note_busy<Clock>(self().key());
     }
     return acquired;
 }
