@@ -66,6 +66,7 @@ int supervision::run() {
         (code > exit_code::signalled && has_got(code - exit_code::signalled))) {
         end_all(); // it was cut short, so its children may still be at work
     }
+    wake_parent();
     if (is_overdue) {
         complain(chosen_,
                  "it ran out while with_lock was suspended: if the command still ran, another one may have too");
@@ -75,8 +76,16 @@ int supervision::run() {
 
 int supervision::give_up(const std::string& why, last_word word) const {
     say(word, socket_);
+    wake_parent();
     complain(chosen_, why); // last, because writing to stderr blocks if nobody reads it
     return exit_code::lock_lost;
+}
+
+/// Called when the command is over. If the parent is suspended, it would keep the lock for the rest of the lease.
+void supervision::wake_parent() const {
+    if (getppid() == parent_) { // otherwise it is dead, and its number may be another process's
+        kill(parent_, SIGCONT);
+    }
 }
 
 void supervision::receive() {

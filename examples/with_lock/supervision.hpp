@@ -8,6 +8,7 @@
 #include <distlock/clock.hpp>
 
 #include <sys/types.h>
+#include <unistd.h>
 
 #include <csignal>
 #include <functional>
@@ -34,6 +35,7 @@ private:
     using duration = distlock::lease_clock::duration;
 
     int give_up(const std::string& why, last_word word) const;
+    void wake_parent() const;
     void receive();
     bool has_got(int signal) const;
     int signal_before_start() const;
@@ -54,6 +56,7 @@ private:
     std::set<int> signals_; // that with_lock has received
     bool orphaned_ = false;
     bool is_told_to_end_ = false; // see message::from_outer
+    pid_t parent_ = getppid();
     pid_t command_ = 0;
     time_point started_at_{};
     int status_ = 0;

@@ -263,14 +263,15 @@ signals)
     run perl -e 'system @ARGV; print $?' "$with_lock" job -- sh -c 'exit 130'
     expect 'status after a command with the exit code 130' "$out" $((130 * 256))
 
-    # The command ends in time while with_lock is suspended for longer than the lease lasts.
+    # The command ends while with_lock is suspended. The lock does not stay for its ttl.
+    is_suspended() { [[ $(awk '{ print $3 }' "/proc/$1/stat") == T ]]; }
     rm -f "$folder/begun"
-    start --ttl 3s job -- sh -c "echo >'$folder/begun'; until [ -e '$folder/go' ]; do sleep 0.02; done"
+    start --ttl 5min job -- sh -c "echo >'$folder/begun'; until [ -e '$folder/go' ]; do sleep 0.02; done"
     eventually there begun
     kill -STOP "$pid"
+    eventually is_suspended "$pid"
     touch "$folder/go"
     eventually lock_is_free
-    kill -CONT "$pid"
     ends 'a command beside a suspended with_lock' 0
     expect 'its message' "$(<"$folder/err")" ''
 
@@ -279,7 +280,6 @@ signals)
     start --ttl 3s job -- sh -c "echo \$PPID >'$folder/begun'; until [ -e '$folder/go' ]; do sleep 0.02; done"
     eventually there begun
     kill -STOP "$pid"
-    is_suspended() { [[ $(awk '{ print $3 }' "/proc/$1/stat") == T ]]; }
     eventually is_suspended "$pid" # or it would wake the other one
     kill -STOP "$(<"$folder/begun")"
     eventually is_suspended "$(<"$folder/begun")"
@@ -762,9 +762,9 @@ KEYS
     printf '\032' >&9
     ended() { grep -q 'the lock could not be renewed in time, so the command is ended' "$folder/screen"; }
     eventually ended
-    echo "fg; echo \$? >'$folder/done'; exit" >&9
-    eventually there done
-    expect 'exit code after a long time' "$(<"$folder/done")" 124
+    has_exited() { echo jobs >&9 && grep -q 'Exit 124' "$folder/screen"; } # without fg
+    eventually has_exited
+    echo exit >&9
     ;;
 installed)
     build=$(dirname "$with_lock")/..
