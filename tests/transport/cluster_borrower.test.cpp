@@ -843,7 +843,7 @@ TEST_F(ClusterBorrower, a_release_reaches_a_slot_that_was_missing_from_the_map) 
         nodes->master_of(0, no_deadline, {}, why, refusal);
         nodes->see_to_releases();
     };
-    nodes->keep(del, slot_of("k"), nullptr, false);
+    nodes->keep(del, slot_of("k"), nullptr, nullptr, false);
     use_another_slot();
     EXPECT_FALSE(is_served());
     EXPECT_TRUE(lock.has_failed_at("k"));
@@ -967,6 +967,31 @@ TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed)
         servers[5].is_down = false;
     }
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
+}
+
+// There is no time to get a new slot map or to follow a redirection then.
+TEST_F(ClusterBorrower, a_kept_undo_goes_to_the_node_of_its_attempt_when_the_connection_is_destroyed) {
+    for (const int target : {4, 5}) {
+        const std::string redirection = target == 4 ? "-MOVED 7629 n:4\r\n" : "-ASK 7629 n:5\r\n";
+        auto& its = servers.at(static_cast<std::size_t>(target));
+        servers[0].answer = [redirection, usual = its.answer](const test::resp::argv& words) {
+            return words[0] == "CLUSTER" ? usual(words) : redirection;
+        };
+        servers[0].delay = 0ms;
+        {
+            transport last{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+            last.execute(std::array<std::string_view, 2>{"GET", "k"}, no_deadline, ec); // connects
+            its.delay = 80ms;
+            last.execute(std::array<std::string_view, 4>{"SET", "k", "token", "NX"}, test::waiting_clock::time + 50ms,
+                         ec);
+            ASSERT_EQ(ec, errc::unknown_outcome);
+            servers[0].delay = 80ms;
+            last.entrust(del, test::waiting_clock::time + 50ms, ec);
+            ASSERT_FALSE(its.has_heard({"DEL", "k"}));
+            its.heard.clear();
+        }
+        EXPECT_TRUE(its.has_heard({"ASKING"}) && its.has_heard({"DEL", "k"})) << redirection;
+    }
 }
 
 /// Node 0 has carried out a release, which its replica may lack.

@@ -101,7 +101,8 @@ public:
     void entrust(std::span<const std::string_view> argv, time_point deadline, std::error_code& ec) {
         const auto slot = slot_of_all(argv);
         const auto patience = slot ? here().patience_at(*slot) : std::nullopt;
-        const auto attempt = slot && last_ != nullptr ? at(*last_).take_open_attempt() : nullptr;
+        const auto* const seen_at = slot ? last_ : nullptr;
+        const auto attempt = seen_at != nullptr ? at(*seen_at).take_open_attempt() : nullptr;
         const auto begun = Clock::now();
         const auto until = patience ? std::min(deadline, begun + *patience) : deadline;
         constexpr std::chrono::milliseconds moment{500};
@@ -110,7 +111,8 @@ public:
         auto answer = execute(argv, until, trouble);
         if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
             // A master that fails at once costs the next release nothing, and may be back by then.
-            here().keep(argv, last_slot_, attempt, trouble && (patience || Clock::now() - begun >= longest_farewell));
+            here().keep(argv, last_slot_, attempt, seen_at,
+                        trouble && (patience || Clock::now() - begun >= longest_farewell));
         } else if (slot && last_ != nullptr && !answer.is_error()) {
             here().note_done({argv, *slot}, *last_, asked_at_, passed_on_by_);
             here().see_to_releases(); // this one may have to be repeated at once, and no command may follow

@@ -160,9 +160,9 @@ public:
     bool has_releases() const noexcept { return !releases_.empty(); }
     bool is_catching_up() const noexcept { return releases_.is_catching_up(); }
     void keep(std::span<const std::string_view> argv, std::uint16_t slot, typename borrower<Clock>::handle undoes,
-              bool is_silent) {
+              const node* seen_at, bool is_silent) {
         const std::lock_guard guard{monitor_};
-        releases_.keep(argv, slot, std::move(undoes), is_silent);
+        releases_.keep(argv, slot, std::move(undoes), seen_at, is_silent);
     }
     void note_done(stored_release what, const node& by, time_point asked_at, const node* source = nullptr) {
         const std::lock_guard guard{monitor_};

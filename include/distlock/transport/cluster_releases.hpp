@@ -42,13 +42,20 @@ public:
         : masters_{masters} {}
     cluster_releases(const cluster_releases&) = delete;
     cluster_releases& operator=(const cluster_releases&) = delete;
-    /// Gives the releases to their masters' connections, whose destructors make a last attempt.
+    /// Gives the releases to their masters' connections, whose destructors make a last attempt. That follows no redirection, and the map may be old.
+    /// So they also go to where the lock was last seen.
     ~cluster_releases() {
         try {
             for (const auto& each : releases_) {
-                if (const auto* const to = masters_[each.what.slot()]) {
-                    std::error_code ec;
-                    borrower<Clock>{to->to}.entrust(each.what.argv(), {}, ec);
+                std::error_code ec;
+                const auto* const master = masters_[each.what.slot()];
+                if (master != nullptr) {
+                    borrower<Clock>{master->to}.entrust(each.what.argv(), {}, ec);
+                }
+                if (each.seen_at != nullptr && each.seen_at != master) {
+                    borrower<Clock> other{each.seen_at->to};
+                    other.ask_before_next(); // it may still be receiving the slot
+                    other.entrust(each.what.argv(), {}, ec);
                 }
             }
         } catch (...) { // out of memory, or thrown by a stream that the user has written
@@ -62,9 +69,11 @@ public:
         return !empty() && repeated_at_.load() > Clock::now() - lately;
     }
 
-    /// `undoes`: see question. `is_silent`: the caller has just waited for the slot's master in vain.
-    void keep(std::span<const std::string_view> argv, std::uint16_t slot, handle undoes, bool is_silent) {
-        releases_.push_back({.what = {argv, slot}, .undoes = std::move(undoes)});
+    /// `undoes`: see question. `seen_at`: the node that has got the lock's previous command, or null. `is_silent`: the caller has just waited for the
+    /// slot's master in vain.
+    void keep(std::span<const std::string_view> argv, std::uint16_t slot, handle undoes, const node* seen_at,
+              bool is_silent) {
+        releases_.push_back({.what = {argv, slot}, .undoes = std::move(undoes), .seen_at = seen_at});
         if (is_silent) {
             silent_at_[masters_[slot]] = Clock::now();
         }
@@ -215,6 +224,7 @@ private:
     struct release {
         stored_release what;
         handle undoes{};
+        const node* seen_at = nullptr;       // see keep()
         std::optional<time_point> done_at{}; // by an earlier master
         time_point kept_at = Clock::now();
         time_point asked_at{};
