@@ -23,6 +23,8 @@ namespace distlock {
 /// A member's call on a lock waits for another thread's call on it. If that thread runs a callback too, the two may be waiting for each other. So
 /// the wait ends after 3 s: the call fails with errc::invalid_argument, and unlock() leaves the lock held. The same goes for any call during acquired().
 ///
+/// Keep the members short. While one runs, the other threads of a process_lock wait, even if the lock is free.
+///
 /// A lock's destructor waits for a member that is running. So a member must not wait for anything that a thread holds while it destroys the lock.
 class observer {
 public:
@@ -35,8 +37,9 @@ public:
     virtual ~observer() = default;
 
     /// The lock was acquired, after `waited` and this many attempts. adopt() does not call this, nor does detach() call released().
+    /// Do not release from here: the call that has acquired the lock would fail with errc::invalid_argument.
     virtual void acquired(std::string_view /*key*/, duration /*waited*/, std::uint64_t /*attempts*/) {}
-    /// The caller gave up, because another owner held the lock all that time.
+    /// The caller gave up, because another owner held the lock all that time. If you lock from here, the caller's try succeeds after all.
     virtual void contended(std::string_view /*key*/, duration /*waited*/, std::uint64_t /*attempts*/) {}
     /// The lease was extended, and `remaining` is left. Do not call extend() from here: it triggers renewed() again and never ends.
     virtual void renewed(std::string_view /*key*/, duration /*remaining*/) {}

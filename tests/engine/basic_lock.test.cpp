@@ -298,6 +298,30 @@ struct on_grant : observer {
     std::function<void()> what;
 };
 
+TEST_F(BasicLock, a_try_fails_if_the_notice_of_its_grant_unlocks) {
+    on_grant callback;
+    blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
+    callback.what = [&] { observed.unlock(); };
+    redis.expect(set(capture(token)));
+    expect_release();
+    EXPECT_FALSE(observed.try_lock(ec));
+    EXPECT_EQ(ec, errc::invalid_argument);
+    EXPECT_NE(observed.last_error().find("observer::acquired()"), std::string_view::npos);
+}
+
+TEST_F(BasicLock, a_try_succeeds_if_the_notice_of_its_failure_locks) {
+    struct insisting : observer {
+        void contended(std::string_view, duration, std::uint64_t) override { its->lock(); }
+        blocking_lock* its = nullptr;
+    } callback;
+    blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
+    callback.its = &observed;
+    expect_busy_and_asks(redis);
+    redis.expect(set(capture(token)));
+    EXPECT_TRUE(observed.try_lock());
+    expect_release();
+}
+
 TEST_F(BasicLock, unlock_waits_for_another_threads_notice_of_the_grant) {
     on_grant callback;
     blocking_lock observed{redis, "k", {.ttl = 10s, .observe = &callback}};
