@@ -494,6 +494,24 @@ TEST_P(DistantSentinels, a_release_after_a_pause_goes_to_the_next_master_at_once
     EXPECT_EQ(at[old_master].heard.back()[0], "SET");
 }
 
+// A connection that is in use has asked them up to half a second ago.
+TEST_P(DistantSentinels, they_are_asked_about_the_last_releases_when_the_connection_is_destroyed) {
+    {
+        connection_type last{{"redis://s:1", "redis://s:2", "redis://s:3"}, "mymaster", options()};
+        connection_type::borrower its{last};
+        ASSERT_EQ(who_answers_over(its), old_master);
+        for (auto& each : sentinels) {
+            each.round_trip = {};
+        }
+        ASSERT_EQ(who_answers_over(its), old_master);
+        name(new_master, sentinels);
+        std::error_code ec;
+        its.entrust(std::array<std::string_view, 1>{"RELEASE"}, waiting_clock::now() + 1s, ec);
+    }
+    EXPECT_TRUE(at[old_master].has_heard({"RELEASE"}));
+    EXPECT_TRUE(at[new_master].has_heard({"RELEASE"}));
+}
+
 TEST_P(DistantSentinels, a_watchdog_brings_releases_to_the_next_master_without_another_command) {
     connect();
     std::error_code ec;

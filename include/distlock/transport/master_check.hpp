@@ -57,6 +57,9 @@ public:
     /// next check begins with another one.
     void doubt_master() noexcept { asks_others_ = true; }
 
+    /// Makes the next check like one after a pause: it is due at once, and waits for a new answer.
+    void forget_answer() noexcept { used_at_ = Clock::now() - interval; }
+
     /// True while the first check after a pause has no answer, for 100 ms at most.
     bool is_in_doubt() const noexcept { return Clock::now() < doubted_since_ + longest; }
 
