@@ -39,7 +39,7 @@ public:
     /// The lock was acquired, after `waited` and this many attempts. adopt() does not call this, nor does detach() call released().
     /// Do not release from here: the call that has acquired the lock would fail with errc::invalid_argument.
     virtual void acquired(std::string_view /*key*/, duration /*waited*/, std::uint64_t /*attempts*/) {}
-    /// The caller gave up, because another owner held the lock all that time. If you lock from here, the caller's try succeeds after all.
+    /// The caller gave up, because another owner held the lock all that time. Its try returns false even if you lock from here.
     virtual void contended(std::string_view /*key*/, duration /*waited*/, std::uint64_t /*attempts*/) {}
     /// The lease was extended, and `remaining` is left. Do not call extend() from here: it triggers renewed() again and never ends.
     virtual void renewed(std::string_view /*key*/, duration /*remaining*/) {}

@@ -309,7 +309,8 @@ TEST_F(BasicLock, a_try_fails_if_the_notice_of_its_grant_unlocks) {
     EXPECT_NE(observed.last_error().find("observer::acquired()"), std::string_view::npos);
 }
 
-TEST_F(BasicLock, a_try_succeeds_if_the_notice_of_its_failure_locks) {
+// The observer may have taken a read lock where the caller wanted to write.
+TEST_F(BasicLock, a_try_still_fails_if_the_notice_of_its_failure_locks) {
     struct insisting : observer {
         void contended(std::string_view, duration, std::uint64_t) override { its->lock(); }
         blocking_lock* its = nullptr;
@@ -318,7 +319,8 @@ TEST_F(BasicLock, a_try_succeeds_if_the_notice_of_its_failure_locks) {
     callback.its = &observed;
     expect_busy_and_asks(redis);
     redis.expect(set(capture(token)));
-    EXPECT_TRUE(observed.try_lock());
+    EXPECT_FALSE(observed.try_lock());
+    EXPECT_TRUE(observed.owns_lock());
     expect_release();
 }
 
