@@ -205,6 +205,23 @@ TEST_F(InTurn, std_lock_needs_few_rounds_if_an_observer_takes_another_lock) {
     expect_few_rounds<observed_lock>(url, patient);
 }
 
+// release() calls released() at once, between two rounds.
+TEST_F(InTurn, std_lock_needs_few_rounds_with_release_and_an_observer_that_takes_another_lock) {
+    struct locking_observer : observer {
+        locking_observer(hiredis_connection& redis, const std::string& key)
+            : journal{redis, key} {}
+        void released(std::string_view, release_outcome, duration) override { const std::lock_guard guard{journal}; }
+        redis_lock<hiredis_connection> journal;
+    };
+    struct adapter : private locking_observer, redis_lock<hiredis_connection> {
+        adapter(hiredis_connection& redis, const std::string& key)
+            : locking_observer{redis, "journal of " + key}
+            , redis_lock{redis, key, {.observe = this}} {}
+        void unlock() { EXPECT_EQ(release(), release_outcome::released); }
+    };
+    expect_few_rounds<adapter>(url, patient);
+}
+
 TEST(InTurnOnSeveralMasters, every_one_has_a_share) {
     const std::array<redis_server, 3> servers;
     EXPECT_GE(least_share([&](auto loop) {

@@ -82,7 +82,7 @@ public:
         has_unlocked_ = false;
         busy_ = key;
     }
-    /// Called by unlock(), which ends the round too. It tells std::lock from a program that tries a lock before it waits for it.
+    /// Called by unlock() and release(), which end the round too. It tells std::lock from a program that tries a lock before it waits for it.
     template <class Clock>
     void note_unlock() noexcept {
         note_step<Clock>();
@@ -117,6 +117,26 @@ private:
     duration time_ = shortest;        // for the waits of this round
     time_point until_{};
     std::stop_token stop_;
+};
+
+/// Takes a thread's lock_order away, and puts it back at the end of its scope. Locks that a wrapper or a callback takes meanwhile find a fresh one,
+/// because they are no part of the caller's std::lock.
+class borrowed_order : public lock_order {
+public:
+    /// `from` is null if the thread has none yet.
+    explicit borrowed_order(lock_order* from) noexcept
+        : lock_order{from != nullptr ? std::exchange(*from, {}) : lock_order{}}
+        , from_{from} {}
+    borrowed_order(const borrowed_order&) = delete;
+    borrowed_order& operator=(const borrowed_order&) = delete;
+    ~borrowed_order() {
+        if (from_ != nullptr) {
+            *from_ = std::move(*this);
+        }
+    }
+
+private:
+    lock_order* from_;
 };
 
 } // namespace distlock::detail

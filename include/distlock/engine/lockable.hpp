@@ -12,7 +12,6 @@
 #include <stop_token>
 #include <string>
 #include <system_error>
-#include <utility>
 
 namespace distlock::detail {
 
@@ -79,7 +78,7 @@ protected:
     lockable() = default;
     ~lockable() = default;
 
-    /// To be called by unlock().
+    /// To be called by unlock() and release().
     static void note_unlock() noexcept {
         if (auto* const order = per_thread_if_made<lock_order>()) {
             order->template note_unlock<Clock>();
@@ -88,16 +87,6 @@ protected:
 
 private:
     Lock& self() noexcept { return static_cast<Lock&>(*this); }
-
-    /// The thread's lock_order, taken away for the length of one call. A wrapper or a callback may take other locks meanwhile, and those are no part
-    /// of the caller's std::lock.
-    struct borrowed_order : lock_order {
-        borrowed_order()
-            : lock_order{std::exchange(per_thread<lock_order>(), {})} {}
-        borrowed_order(const borrowed_order&) = delete;
-        borrowed_order& operator=(const borrowed_order&) = delete;
-        ~borrowed_order() { per_thread<lock_order>() = std::move(*this); }
-    };
 
     bool within(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why);
     bool lock_in_order(const std::stop_token& stop, std::error_code& ec, std::string* why);
@@ -124,7 +113,7 @@ bool lockable<Lock, Clock>::within(const wait_limit& limit, const std::stop_toke
 
 template <class Lock, class Clock>
 bool lockable<Lock, Clock>::lock_in_order(const std::stop_token& stop, std::error_code& ec, std::string* why) {
-    borrowed_order order;
+    borrowed_order order{&per_thread<lock_order>()};
     order.template begin_round<Clock>(self().key(), stop);
     const bool acquired = within({}, stop, ec, why);
     if (acquired) {
@@ -135,7 +124,7 @@ bool lockable<Lock, Clock>::lock_in_order(const std::stop_token& stop, std::erro
 
 template <class Lock, class Clock>
 bool lockable<Lock, Clock>::try_in_order(const std::stop_token& callers, std::error_code& ec, std::string* why) {
-    borrowed_order order;
+    borrowed_order order{&per_thread<lock_order>()};
     const auto now = Clock::now();
     const auto limit = wait_limit::after(now, order.begin_try(self().key(), now));
     const auto stop = limit.waits && !callers.stop_possible() ? order.stop() : callers;

@@ -2,6 +2,8 @@
 #pragma once
 
 #include "distlock/detail/fork.hpp"
+#include "distlock/detail/per_thread.hpp"
+#include "distlock/engine/lock_order.hpp"
 #include "distlock/observer.hpp"
 #include "distlock/outcome.hpp"
 
@@ -88,6 +90,7 @@ private:
         std::atomic<int>& count_;
         const notices* outer_;
         process_mark process_{};
+        borrowed_order order_{per_thread_if_made<lock_order>()};
     };
 
     static inline thread_local const notices* innermost = nullptr; // whose callback this thread is running
