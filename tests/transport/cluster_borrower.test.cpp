@@ -969,6 +969,25 @@ TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed)
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
 }
 
+TEST_F(ClusterBorrower, a_node_whose_logins_fail_slowly_does_not_hold_up_the_destructor_for_each_release) {
+    password = "secret";
+    auto nodes = make_nodes();
+    std::string why;
+    std::optional<reply> refusal;
+    ASSERT_NE(nodes->master_of(0, no_deadline, {}, why, refusal), nullptr);
+    servers[5].answer = [](const test::resp::argv&) {
+        test::waiting_clock::time += 100ms; // like a slow `credentials` function
+        return "-ERR max number of clients reached\r\n";
+    };
+    for (int i = 0; i < 200; ++i) {
+        nodes->keep(del, slot_of("k"), nullptr, &nodes->at({"n", 5}), false);
+    }
+    const auto begun = test::waiting_clock::time;
+    nodes.reset();
+    EXPECT_LT(test::waiting_clock::time - begun, longest_backlog);
+    EXPECT_EQ(std::ranges::count(servers[0].heard, test::resp::argv{"DEL", "k"}), 200);
+}
+
 // There is no time to get a new slot map or to follow a redirection then.
 TEST_F(ClusterBorrower, a_kept_undo_goes_to_the_node_of_its_attempt_when_the_connection_is_destroyed) {
     for (const int target : {4, 5}) {

@@ -46,16 +46,26 @@ public:
     /// So they also go to where the lock was last seen.
     ~cluster_releases() {
         try {
-            for (const auto& each : releases_) {
+            const auto enough = Clock::now() + std::chrono::seconds{1};
+            const auto give = [enough](const release& which, const node& to, bool is_asking) {
+                borrower<Clock> by{to.to};
+                // Each release may try to log in again, and that can be slow.
+                if (Clock::now() >= enough && by.has_failed()) {
+                    return;
+                }
+                if (is_asking) {
+                    by.ask_before_next();
+                }
                 std::error_code ec;
+                by.entrust(which.what.argv(), {}, ec);
+            };
+            for (const auto& each : releases_) {
                 const auto* const master = masters_[each.what.slot()];
                 if (master != nullptr) {
-                    borrower<Clock>{master->to}.entrust(each.what.argv(), {}, ec);
+                    give(each, *master, false);
                 }
                 if (each.seen_at != nullptr && each.seen_at != master) {
-                    borrower<Clock> other{each.seen_at->to};
-                    other.ask_before_next(); // it may still be receiving the slot
-                    other.entrust(each.what.argv(), {}, ec);
+                    give(each, *each.seen_at, true); // it may still be receiving the slot
                 }
             }
         } catch (...) { // out of memory, or thrown by a stream that the user has written
