@@ -679,20 +679,21 @@ TEST_F(QuestionQueueOfASet, keeps_a_release_for_as_long_as_the_master_is_silent)
     EXPECT_FALSE(given_back->is_free());
 }
 
-TEST_F(QuestionQueueOfASet, a_master_that_is_too_slow_for_the_old_releases_does_not_get_them_twice) {
+TEST_F(QuestionQueueOfASet, a_master_that_has_left_old_releases_unanswered_gets_them_one_by_one) {
     ask({"DEL", "a"}, true);
     ask({"DEL", "b"}, true);
     answer_all(reply::integer(1));
-    const std::string newest_first = "*2\r\n$3\r\nDEL\r\n$1\r\nb\r\n*2\r\n$3\r\nDEL\r\n$1\r\na\r\n";
-    const auto sent_after = [&](bool is_closed_by_server, bool is_another_server) {
-        break_stream(is_closed_by_server);
+    const std::string oldest = "*2\r\n$3\r\nDEL\r\n$1\r\na\r\n";
+    const std::string newest = "*2\r\n$3\r\nDEL\r\n$1\r\nb\r\n";
+    const auto sent_after_login = [&](bool is_another_server) {
+        break_stream(false);
         all.note_login(is_another_server, false);
         return send();
     };
-    EXPECT_EQ(sent_after(true, true), newest_first);
-    EXPECT_EQ(sent_after(true, false), newest_first) << "it was not slow";
-    EXPECT_EQ(sent_after(false, false), "");
-    EXPECT_EQ(sent_after(false, true), newest_first) << "but the next master does";
+    EXPECT_EQ(sent_after_login(true), newest + oldest);
+    EXPECT_EQ(sent_after_login(false), newest);
+    EXPECT_EQ(sent_after_login(false), newest);
+    EXPECT_EQ(sent_after_login(true), newest + oldest) << "the next master may be quick";
 }
 
 TEST_F(QuestionQueueOfASet, forgets_the_oldest_releases_first_after_a_failover_too) {
@@ -789,7 +790,7 @@ TEST(KeptReleases, only_repetitions_use_up_the_window_and_a_broken_stream_closes
         kept.note_sent(large);
         EXPECT_TRUE(kept.has_next());
     }
-    kept.lose_stream();
+    kept.lose_stream({});
     EXPECT_FALSE(kept.has_next());
 }
 
@@ -817,6 +818,23 @@ TEST_F(AfterAFailover, quick_replies_double_the_window) {
         hear(reply::integer(0));
     }
     EXPECT_EQ(send().size() / 1000, 2 * first_window / 1000);
+}
+
+TEST_F(AfterAFailover, the_window_grows_back_after_a_silence_even_if_the_master_is_far_away) {
+    const auto first_window = send().size();
+    break_stream(false);
+    all.note_login(false, false);
+    int answers = 0;
+    std::size_t window = 0;
+    for (int round_trips = 0; round_trips < 10; ++round_trips) {
+        window = send().size();
+        set_clock::time += 300ms;
+        for (; all.oldest() != nullptr; ++answers) {
+            hear(reply::integer(0), all.oldest()->next == nullptr);
+        }
+    }
+    EXPECT_EQ(window / 1000, first_window / 1000);
+    EXPECT_EQ(answers + answer_all(reply::integer(0)), old_releases);
 }
 
 TEST_F(AfterAFailover, a_new_release_does_not_wait_for_the_old_ones) {

@@ -4,6 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/transport/question.hpp"
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <cstddef>
@@ -53,22 +54,29 @@ public:
         }
     }
 
-    void lose_stream() noexcept {
+    /// The `unanswered` repetitions go first over the next connection, and only one at first. The old releases of all clients may be what makes the
+    /// new master so slow, and whole windows would keep it that way.
+    void lose_stream(chain<question_type> unanswered) noexcept {
         are_in_doubt_ = !kept_.empty();
         room_ = 0;
+        if (!unanswered.empty()) {
+            first_window_ = 1;
+            unanswered.append(std::move(to_repeat_));
+            to_repeat_ = std::move(unanswered);
+        }
     }
     /// Another server gets the newest first, because its replication has most likely missed those.
     void note_login(bool is_another_server) noexcept {
-        constexpr std::ptrdiff_t first_window = 16'384;
         are_in_doubt_ = false;
-        room_ = first_window;
         if (is_another_server) {
             while (!kept_.empty()) {
                 to_repeat_.push_front(kept_.take_first());
             }
             count_ = 0;
             repeating_since_ = Clock::now();
+            first_window_ = usual_window;
         }
+        room_ = first_window_;
     }
 
     /// True if other commands should wait for the rest: their caller may be the last one to send anything.
@@ -81,13 +89,17 @@ public:
     /// @{
     void note_sent(const question_type& which) noexcept { room_ -= share_of(which); }
     void note_answered(const question_type& which, time_point now) noexcept {
+        const auto share = share_of(which);
+        const auto regained = std::min(share, usual_window - first_window_);
+        first_window_ += regained;
         // A quick reply says nothing about a window that is not in full use.
-        room_ += share_of(which) * (is_repeating() && now - which.sent_at < moment ? 2 : 1);
+        room_ += share + (is_repeating() && now - which.sent_at < moment ? share : regained);
     }
     /// @}
 
 private:
     static constexpr std::chrono::milliseconds moment{250};
+    static constexpr std::ptrdiff_t usual_window = 16'384;
 
     static std::ptrdiff_t share_of(const question_type& which) noexcept {
         return which.was_kept ? static_cast<std::ptrdiff_t>(which.sent_size) : 0;
@@ -98,7 +110,8 @@ private:
     bool are_in_doubt_ = false;      // there has been no login since their connection broke
     chain<question_type> to_repeat_; // it has not got them yet
     time_point repeating_since_{};
-    std::ptrdiff_t room_ = 0; // octets that are left in the window
+    std::ptrdiff_t first_window_ = usual_window; // of the next connection
+    std::ptrdiff_t room_ = 0;                    // octets that are left in the window
 };
 
 } // namespace distlock::detail

@@ -242,25 +242,24 @@ public:
             repeat_some_refused(Clock::now());
         }
         const bool is_nonsense = ec == errc::protocol; // only the oldest got the invalid reply; the others got none
+        chain<question_type> repetitions;
         while (!asked_.empty()) {
             auto each = asked_.take_first();
             note_abandoned(*each);
-            if (each->was_kept && !by_server) {
-                // The old releases of all clients may be what makes the new master so slow. To send them again and again would keep it that way.
-                kept_.keep(std::move(each));
-            } else if (each->is_release && !(by_server && is_cut_too_often(*each))) {
+            if (each->is_release && !(by_server && is_cut_too_often(*each))) {
                 // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
                 each->settle(ec, why, monitor_);
                 allow_for_size(*each);
                 each->octets.shrink_to_fit(); // an outage can leave thousands
                 each->sent_at = {};
-                unsent_.push_back(std::move(each));
+                auto& waits_in = each->was_kept ? repetitions : unsent_;
+                waits_in.push_back(std::move(each));
             } else {
                 settle(std::move(each), ec, why);
             }
             ec = is_nonsense ? make_error_code(errc::unknown_outcome) : ec;
         }
-        kept_.lose_stream();
+        kept_.lose_stream(std::move(repetitions));
         unsent_.append(std::move(newer));
         return has_unanswered;
     }
