@@ -115,6 +115,8 @@ TEST_F(RedisLock, an_unlock_that_releases_nothing_does_not_end_a_round_of_std_lo
     EXPECT_TRUE(first.try_lock_for(1s));
     order.note_taken<manual_clock>(first);
     blocking_lock{redis, "other"}.unlock();
+    std::error_code not_held;
+    blocking_lock{redis, "other"}.release(not_held);
     EXPECT_GT(order.begin_try("z", manual_clock::now()), 0s);
     redis.expect(del(same_as(token))).answers(yes());
     first.unlock();

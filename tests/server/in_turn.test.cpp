@@ -190,33 +190,27 @@ TEST_F(InTurn, std_lock_needs_few_rounds_over_the_forms_with_an_error_code) {
     expect_few_rounds<adapter>(url, patient);
 }
 
+struct locking_observer : observer {
+    locking_observer(hiredis_connection& redis, const std::string& key)
+        : journal{redis, "journal of " + key} {}
+    void acquired(std::string_view, duration, std::uint64_t) override { const std::lock_guard guard{journal}; }
+    void released(std::string_view, release_outcome, duration) override { const std::lock_guard guard{journal}; }
+    redis_lock<hiredis_connection> journal;
+};
+struct observed_lock : private locking_observer, redis_lock<hiredis_connection> {
+    observed_lock(hiredis_connection& redis, const std::string& key)
+        : locking_observer{redis, key}
+        , redis_lock{redis, key, {.observe = this}} {}
+};
+
 TEST_F(InTurn, std_lock_needs_few_rounds_if_an_observer_takes_another_lock) {
-    struct locking_observer : observer {
-        locking_observer(hiredis_connection& redis, const std::string& key)
-            : journal{redis, key} {}
-        void acquired(std::string_view, duration, std::uint64_t) override { const std::lock_guard guard{journal}; }
-        redis_lock<hiredis_connection> journal;
-    };
-    struct observed_lock : private locking_observer, redis_lock<hiredis_connection> {
-        observed_lock(hiredis_connection& redis, const std::string& key)
-            : locking_observer{redis, "journal of " + key}
-            , redis_lock{redis, key, {.observe = this}} {}
-    };
     expect_few_rounds<observed_lock>(url, patient);
 }
 
 // release() calls released() at once, between two rounds.
 TEST_F(InTurn, std_lock_needs_few_rounds_with_release_and_an_observer_that_takes_another_lock) {
-    struct locking_observer : observer {
-        locking_observer(hiredis_connection& redis, const std::string& key)
-            : journal{redis, key} {}
-        void released(std::string_view, release_outcome, duration) override { const std::lock_guard guard{journal}; }
-        redis_lock<hiredis_connection> journal;
-    };
-    struct adapter : private locking_observer, redis_lock<hiredis_connection> {
-        adapter(hiredis_connection& redis, const std::string& key)
-            : locking_observer{redis, "journal of " + key}
-            , redis_lock{redis, key, {.observe = this}} {}
+    struct adapter : observed_lock {
+        using observed_lock::observed_lock;
         void unlock() { EXPECT_EQ(release(), release_outcome::released); }
     };
     expect_few_rounds<adapter>(url, patient);

@@ -12,6 +12,7 @@
 #include <stop_token>
 #include <string>
 #include <system_error>
+#include <type_traits>
 
 namespace distlock::detail {
 
@@ -42,7 +43,7 @@ public:
 
     template <class Rep, class Period>
     [[nodiscard]] bool try_lock_for(const std::chrono::duration<Rep, Period>& wait, const std::stop_token& stop = {}) {
-        return or_throw("try_lock_for", &lockable::within, wait_limit::after(Clock::now(), wait), stop);
+        return or_throw("try_lock_for", &lockable::try_lock_until, wait_limit::after(Clock::now(), wait), stop);
     }
     template <class Rep, class Period>
     bool try_lock_for(const std::chrono::duration<Rep, Period>& wait, std::error_code& ec) {
@@ -51,14 +52,14 @@ public:
     template <class Rep, class Period>
     bool try_lock_for(const std::chrono::duration<Rep, Period>& wait, const std::stop_token& stop,
                       std::error_code& ec) {
-        return self().acquire(wait_limit::after(Clock::now(), wait), stop, ec, nullptr);
+        return try_lock_until(wait_limit::after(Clock::now(), wait), stop, ec, nullptr);
     }
 
     template <class Source, class Duration>
     [[nodiscard]] bool try_lock_until(const std::chrono::time_point<Source, Duration>& deadline,
                                       const std::stop_token& stop = {}) {
         const auto wait = time_left<Clock>(deadline);
-        return or_throw("try_lock_until", &lockable::within, wait_limit::after(Clock::now(), wait), stop);
+        return or_throw("try_lock_until", &lockable::try_lock_until, wait_limit::after(Clock::now(), wait), stop);
     }
     template <class Source, class Duration>
     bool try_lock_until(const std::chrono::time_point<Source, Duration>& deadline, std::error_code& ec) {
@@ -70,9 +71,7 @@ public:
         return try_lock_for(time_left<Clock>(deadline), stop, ec);
     }
     /// For locks that wrap this one.
-    bool try_lock_until(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why) {
-        return self().acquire(limit, stop, ec, why);
-    }
+    bool try_lock_until(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why);
 
 protected:
     lockable() = default;
@@ -81,19 +80,22 @@ protected:
     /// To be called by unlock() and release().
     static void note_unlock() noexcept {
         if (auto* const order = per_thread_if_made<lock_order>()) {
-            order->template note_unlock<Clock>();
+            order->note_unlock<Clock>();
         }
     }
 
 private:
     Lock& self() noexcept { return static_cast<Lock&>(*this); }
 
-    bool within(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why);
     bool lock_in_order(const std::stop_token& stop, std::error_code& ec, std::string* why);
     bool try_in_order(const std::stop_token& callers, std::error_code& ec, std::string* why);
 
-    template <class Member, class... Arguments>
-    bool or_throw(const char* operation, Member acquire, const Arguments&... arguments) {
+    template <class... Arguments>
+    using member = bool (lockable::*)(const Arguments&..., std::error_code&, std::string*);
+
+    template <class... Arguments>
+    bool or_throw(const char* operation, std::type_identity_t<member<Arguments...>> acquire,
+                  const Arguments&... arguments) {
         std::error_code ec;
         std::string why;
         const bool acquired = (this->*acquire)(arguments..., ec, &why);
@@ -106,18 +108,18 @@ private:
 
 // These three are not inline: see compiled.hpp.
 template <class Lock, class Clock>
-bool lockable<Lock, Clock>::within(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec,
-                                   std::string* why) {
+bool lockable<Lock, Clock>::try_lock_until(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec,
+                                           std::string* why) {
     return self().acquire(limit, stop, ec, why);
 }
 
 template <class Lock, class Clock>
 bool lockable<Lock, Clock>::lock_in_order(const std::stop_token& stop, std::error_code& ec, std::string* why) {
     borrowed_order order{&per_thread<lock_order>()};
-    order.template begin_round<Clock>(self().key(), stop);
-    const bool acquired = within({}, stop, ec, why);
+    order.begin_round<Clock>(self().key(), stop);
+    const bool acquired = try_lock_until(wait_limit{}, stop, ec, why);
     if (acquired) {
-        order.template note_taken<Clock>(self());
+        order.note_taken<Clock>(self());
     }
     return acquired;
 }
@@ -128,14 +130,14 @@ bool lockable<Lock, Clock>::try_in_order(const std::stop_token& callers, std::er
     const auto now = Clock::now();
     const auto limit = wait_limit::after(now, order.begin_try(self().key(), now));
     const auto stop = limit.waits && !callers.stop_possible() ? order.stop() : callers;
-    bool acquired = limit.waits && within(limit, stop, ec, nullptr);
+    bool acquired = limit.waits && try_lock_until(limit, stop, ec, nullptr);
     if (!limit.waits || ec) { // a short wait gives the server less time than a plain try does
-        acquired = within(wait_limit::once(), stop, ec, why);
+        acquired = try_lock_until(wait_limit::once(), stop, ec, why);
     }
     if (acquired) {
-        order.template note_taken<Clock>(self());
+        order.note_taken<Clock>(self());
     } else if (!ec) {
-        order.template note_busy<Clock>(self().key());
+        order.note_busy<Clock>(self().key());
     }
     return acquired;
 }
