@@ -20,15 +20,18 @@ public:
     /// The longest time for which the server keeps a lock for a waiter that it has called.
     static constexpr std::chrono::milliseconds longest_response{1000};
 
-    void note_call() noexcept { ++calls_; }
+    void note_call() noexcept { is_called_ = true; }
 
-    /// Called when a question got no answer. Returns false if we have to go to the back. One lost answer may be bad luck, but two waiters that lose
-    /// each grant would call each other for ever.
-    bool keeps_place_without_answer() noexcept { return keeps_place_despite(calls_); }
+    /// Called when a question got no answer. Returns false if we have to go to the back. Only the question after a call wastes a turn.
+    /// One may be bad luck, but two waiters that lose each grant would call each other for ever.
+    bool keeps_place_without_answer() noexcept {
+        return !std::exchange(is_called_, false) || keeps_place_despite(++lost_turns_);
+    }
 
     /// Called with each answer that gives us a place. Returns false if we have to go to the back: we were away for longer than any place or call
     /// lasts, and not for the first time.
     bool keeps_place_after(const reply& busy, bool has_missed_a_call, lease_clock::time_point now) noexcept {
+        is_called_ = false;
         const auto last = std::exchange(place_, place{now, protocol::queued::ask_again_in(busy)});
         if (!last) {
             return true;
@@ -37,8 +40,7 @@ public:
         if (now - last->given_at <= longest_response + excused) {
             return true;
         }
-        ++absences_;
-        return keeps_place_despite(absences_);
+        return keeps_place_despite(++absences_);
     }
 
 private:
@@ -57,7 +59,8 @@ private:
     }
 
     std::optional<place> place_; // by the last answer that gave us one
-    std::size_t calls_ = 0;
+    bool is_called_ = false;     // since then
+    std::size_t lost_turns_ = 0;
     std::size_t absences_ = 0;
 };
 
