@@ -18,7 +18,7 @@ enum class errc {
     /// to undo something, such as a waiter's place in line; the message then contains the server's text.
     unknown_outcome,
     /// The server answered with an error (NOAUTH, NOPERM, READONLY, OOM, WRONGTYPE, ...): the command was not carried
-    /// out. The message contains the server's text.
+    /// out. The message contains the server's text. Also for a wrong certificate (see openssl.hpp).
     refused,
     /// The server's reply is not RESP, is too large, or does not fit the command.
     protocol,

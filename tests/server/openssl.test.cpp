@@ -146,6 +146,22 @@ TEST_F(OpenSsl, ACertificateOfOursIsShownWhereItIsAskedFor) {
     EXPECT_EQ(run(by_two_files, {"PING"}), reply::status("PONG")) << by_two_files.last_error();
 }
 
+TEST_F(OpenSsl, AWaitEndsIfOneSideKeepsRejectingTheOthersCertificate) {
+    authority stranger;
+    const redis_server strict{trusted().server(trusted().issue("IP:127.0.0.1"), true)};
+    const auto expect_refusal = [](const redis_server& at, const hiredis_options& options, const char* reason) {
+        hiredis_connection redis{at.url_tcp(), options};
+        redis_lock lock{redis, "k"};
+        std::error_code ec;
+        EXPECT_FALSE(lock.try_lock_for(20s, ec));
+        EXPECT_EQ(ec, errc::refused);
+        EXPECT_NE(lock.last_error().find(reason), std::string::npos) << lock.last_error();
+    };
+    expect_refusal(server(), exactly({.ca_file = stranger.ca_file()}), "certificate verify failed");
+    expect_refusal(strict, with_tls(), "certificate required");
+    expect_refusal(strict, with_tls({.certificate_file = stranger.issue("IP:127.0.0.1")}), "alert");
+}
+
 TEST_F(OpenSsl, OlderServers) {
     auto options = trusted().server();
     options.args.insert(options.args.end(), {"--tls-protocols", "TLSv1.2"});

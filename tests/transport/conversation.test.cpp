@@ -949,6 +949,31 @@ TEST_F(Conversation, with_tls_it_rests_after_failed_handshakes_but_not_after_tim
     }
 }
 
+TEST_F(Conversation, rejected_handshakes_are_a_refusal_after_a_second_unless_it_has_worked_before) {
+    const auto is_refused_after = [&](lease_clock::duration pause) {
+        waiting_clock::time += pause;
+        const auto asked = ask({"PING"});
+        return wait(asked) && asked->answer == reply::error("refused");
+    };
+    const auto source = std::make_shared<fake_source>(there);
+    with = std::make_unique<talk>(session{{}, {.tls = source}, source});
+    there.connecting = stream::progress::failed;
+    there.rejects_handshakes = true;
+    EXPECT_FALSE(is_refused_after(0s));
+    EXPECT_FALSE(is_refused_after(999ms));
+    EXPECT_TRUE(is_refused_after(1ms));
+    there.rejects_handshakes = false;
+    EXPECT_FALSE(is_refused_after(1s)) << "the server is only down";
+
+    there.connecting = stream::progress::connected;
+    open();
+    with->drop(talk::any_stream);
+    there.connecting = stream::progress::failed;
+    there.rejects_handshakes = true;
+    EXPECT_FALSE(is_refused_after(0s));
+    EXPECT_FALSE(is_refused_after(1min));
+}
+
 TEST_F(Conversation, a_release_waits_for_two_connect_timeouts_at_most_even_if_tls_has_raised_the_limit) {
     const auto source = std::make_shared<fake_source>(there);
     with = std::make_unique<talk>(session{{}, {.tls = source}, source});

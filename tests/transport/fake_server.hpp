@@ -95,6 +95,7 @@ struct fake_server {
 
     stream::progress connecting = stream::progress::connected; // `failed` takes no time, unlike with `is_down`
     bool says_what_it_waits_for = true;
+    bool rejects_handshakes = false; // if connecting fails
     std::size_t other_addresses = 0;
     int send_error = 0;                                  // what every send() fails with
     std::map<std::string, std::string> client_answers{}; // by subcommand of CLIENT, instead of carrying it out
@@ -170,6 +171,7 @@ public:
         number_ = ++to_.streams;
         return progress::connected;
     }
+    bool was_handshake_rejected() const noexcept override { return to_.rejects_handshakes; }
     void interrupt() noexcept override { ++to_.interrupts; }
     void discard_undelivered(std::size_t count) noexcept override { to_.discarded += count; }
     std::size_t avoid_address() noexcept override {

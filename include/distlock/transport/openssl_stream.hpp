@@ -15,6 +15,7 @@
 
 #include <algorithm>
 #include <array>
+#include <atomic>
 #include <cerrno>
 #include <chrono>
 #include <climits>
@@ -51,6 +52,15 @@ inline std::string openssl_complaint() {
     return words != nullptr ? words : "error " + std::to_string(code);
 }
 
+/// True if this thread's last OpenSSL error says that we do not trust the server, or is an alert in which the server rejects us. OpenSSL reports an
+/// alert as its number plus SSL_AD_REASON_OFFSET (ssl3_read_bytes() in its rec_layer_s3.c). "Internal error" is not about us (RFC 8446, 6.2).
+inline bool openssl_reports_rejection() noexcept {
+    const auto code = ERR_peek_last_error();
+    const int reason = ERR_GET_LIB(code) == ERR_LIB_SSL ? ERR_GET_REASON(code) : 0;
+    const bool is_alert = reason > SSL_AD_REASON_OFFSET && reason <= SSL_AD_REASON_OFFSET + UCHAR_MAX;
+    return reason == SSL_R_CERTIFICATE_VERIFY_FAILED || (is_alert && reason != SSL_R_TLSV1_ALERT_INTERNAL_ERROR);
+}
+
 /// TLS over another stream. OpenSSL only reads from and writes to memory (BIO_s_mem(3)). So no thread waits for the network while
 /// it holds the mutex that SSL objects need (openssl-threads(7)), and no SSL_write(3) ends halfway and has to be repeated.
 class openssl_stream final : public stream {
@@ -64,6 +74,7 @@ public:
 
     progress connect(const endpoint& to, time_point until, std::string& why) override {
         if (!tls_) {
+            was_rejected_ = false;
             const auto made = plain_->connect(to, until, why);
             if (made != progress::connected) {
                 return made;
@@ -104,6 +115,7 @@ public:
     void interrupt() noexcept override { plain_->interrupt(); }
     void discard_undelivered(std::size_t count) noexcept override { plain_->discard_undelivered(count); }
     std::size_t avoid_address() noexcept override { return plain_->avoid_address(); }
+    bool was_handshake_rejected() const noexcept override { return was_rejected_; }
 
     std::size_t send(std::string_view octets, time_point until, int& error) override {
         std::size_t sent = 0;
@@ -198,6 +210,10 @@ private:
             ERR_clear_error();
             const int result = operation();
             const bool wants_more = SSL_get_error(tls_.get(), result) == SSL_ERROR_WANT_READ;
+            if (result <= 0 &&
+                openssl_reports_rejection()) { // with TLS 1.3, the server's verdict only comes after SSL_connect(3)
+                was_rejected_ = true;
+            }
             const auto complaint = result > 0 ? std::string{} : openssl_complaint();
             if (!complaint.empty()) {
                 complaint_ = complaint;
@@ -251,6 +267,7 @@ private:
     SSL_CTX& context_;
     const std::string& server_name_;
     bool is_connected_ = false;
+    std::atomic<bool> was_rejected_{false};
     std::string out_;          // encrypted, but not sent yet; only for the sending thread
     std::size_t begun_ = 0;    // how many of the caller's octets the record in out_ contains
     mutable std::mutex mutex_; // protects the members below
