@@ -108,6 +108,14 @@ TEST_F(ClusterAfterTakeover, nodes_that_are_cut_off_do_not_lead_back_to_the_old_
     EXPECT_EQ(why, "");
 }
 
+TEST_F(ClusterAfterTakeover, only_a_redirection_by_the_slots_master_changes_the_map) {
+    ASSERT_EQ(master_by_new_map(), 0);
+    nodes->note_move(nodes->at({"n", 4}), {.slot = 0, .to = {"n", 3}});
+    EXPECT_EQ(nodes->last_master_of(0)->address.port, 0);
+    nodes->note_move(nodes->at({"n", 0}), {.slot = 0, .to = {"n", 1}});
+    EXPECT_EQ(nodes->last_master_of(0)->address.port, 1);
+}
+
 TEST_F(ClusterAfterTakeover, the_old_master_may_take_over_again) {
     ASSERT_EQ(master_by_new_map(), 0);
     for (std::size_t i = 0; i < servers.size(); ++i) {
@@ -1011,6 +1019,20 @@ TEST_F(ClusterBorrower, a_kept_undo_goes_to_the_node_of_its_attempt_when_the_con
         }
         EXPECT_TRUE(its.has_heard({"ASKING"}) && its.has_heard({"DEL", "k"})) << redirection;
     }
+}
+
+// The attempt has gone to the old master, so only the redirection has told us of the new one.
+TEST_F(ClusterBorrower, a_kept_release_goes_to_where_its_slot_has_moved_when_the_connection_is_destroyed) {
+    {
+        transport last{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+        last.execute(std::array<std::string_view, 4>{"SET", "k", "token", "NX"}, no_deadline, ec);
+        servers[0].answer = [](const test::resp::argv&) { return "-MOVED 7629 n:4\r\n"; };
+        servers[4].connecting = stream::progress::pending;
+        last.entrust(del, test::waiting_clock::time + 100ms, ec);
+        servers[4].connecting = stream::progress::connected;
+        ASSERT_FALSE(servers[4].has_heard({"DEL", "k"}));
+    }
+    EXPECT_TRUE(servers[4].has_heard({"DEL", "k"}));
 }
 
 /// Node 0 has carried out a release, which its replica may lack.

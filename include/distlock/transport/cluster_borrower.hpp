@@ -332,10 +332,12 @@ private:
         if (may_be_replaced(answer, by) || protocol::has_code(answer.text(), "NOREPLICAS") ||
             (protocol::has_code(answer.text(), "BUSY") && here().has_dated_map())) {
             here().suspect(by);
-        } else if (protocol::has_code(answer.text(), "MOVED")) {
-            here().note_move(); // more slots have probably moved
         }
-        return slot_redirection_in(answer.text(), by.address.host);
+        auto said = slot_redirection_in(answer.text(), by.address.host);
+        if (said && !said->is_ask) {
+            here().note_move(by, *said);
+        }
+        return said;
     }
 
     /// Sends the oldest posted command to the node that its reply has named. Later commands that are redirected there go along, or each

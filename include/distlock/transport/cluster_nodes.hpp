@@ -91,9 +91,13 @@ public:
         const std::lock_guard guard{monitor_};
         is_stale_ = doubts_all_ = true;
     }
-    /// The same because a slot has moved. That is less urgent: the nodes redirect us meanwhile.
-    void note_move() {
+    /// The same because a slot has moved. That is less urgent: the nodes redirect us meanwhile. But the last releases have no time for that, so the
+    /// slot gets its new master at once, unless the map has changed since `by` was asked.
+    void note_move(const node& by, const slot_redirection& said) {
         const std::lock_guard guard{monitor_};
+        if (masters_[said.slot] == &by) {
+            masters_[said.slot] = &find_or_add(said.to);
+        }
         is_stale_ = true;
     }
     /// The same because a node has failed. All others are asked for the map before it.
