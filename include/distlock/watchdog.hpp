@@ -24,7 +24,7 @@ namespace distlock {
 
 /// Renews leases while they are held: locks of any kind, from one thread, up to 256 per round trip.
 ///
-///     distlock::watchdog watchdog{redis}; // a pool, or a connection of its own
+///     distlock::watchdog watchdog{redis}; // best the pool of its locks: then it also repeats their lost releases
 ///     distlock::redis_lock lock{redis, "orders:42", {.ttl = 30s, .watchdog = &watchdog}};
 ///
 /// A lease is renewed when a third of its ttl has passed, together with all others that are due. A renewal that fails is tried again

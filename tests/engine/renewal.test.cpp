@@ -178,7 +178,8 @@ TEST(Renewal, case_23_that_fails_is_tried_again_soon_until_the_lease_is_over) {
     lease one;
     for (auto now = requested + 10s; now < validity(requested, 30s); now = one.it.due()) {
         one.send_in_vain(now, errc::unreachable);
-        EXPECT_EQ(one.it.due(), now + 1ms + 1s);
+        ASSERT_GE(one.it.due(), now + 1ms + 250ms);
+        EXPECT_LE(one.it.due(), now + 1ms + 1s);
         EXPECT_EQ(one.held.valid_until(), validity(requested, 30s));
         EXPECT_EQ(one.it.alarm(), validity(requested, 30s)) << "no loss yet";
     }
@@ -195,6 +196,16 @@ TEST(Renewal, the_next_try_comes_neither_in_a_storm_nor_late) {
         const auto now = one.it.due();
         one.send_in_vain(now, errc::unreachable);
         EXPECT_EQ(one.it.due(), now + 1ms + pause) << ttl.count();
+    }
+}
+
+TEST(Renewal, is_tried_more_often_just_before_the_lease_ends) {
+    lease one;
+    const auto end = validity(requested, 30s);
+    for (const auto& [left, pause] : {std::pair{4000ms, 1000ms}, {2000ms, 500ms}, {700ms, 250ms}}) {
+        one.send(end - left - 1ms);
+        one.it.failed(errc::unreachable, end - left);
+        EXPECT_EQ(one.it.due(), end - left + pause);
     }
 }
 

@@ -211,11 +211,13 @@ private:
     }
 
     // Retries every ttl/30, and at least once a second. This allows about 20 attempts or more before the lease expires, without
-    // overloading the server.
+    // overloading the server. Near the end it is up to four times as often, so that the lease does not expire during a pause.
     void try_again(time_point now) noexcept {
         constexpr lease_clock::duration shortest = std::chrono::milliseconds{1};
         constexpr lease_clock::duration longest = std::chrono::seconds{1};
-        next_ = now + std::clamp(lease_clock::duration{usual_ttl()} / 30, shortest, longest);
+        const auto usual = std::min(lease_clock::duration{usual_ttl()} / 30, longest);
+        const auto left = std::max(hold_.valid_until(), now) - now;
+        next_ = now + std::max(std::clamp(left / 4, usual / 4, usual), shortest);
     }
 
     const protocol::exclusive& protocol_;
