@@ -7,7 +7,6 @@
 #include "distlock/reply.hpp"
 
 #include <chrono>
-#include <cstddef>
 #include <optional>
 #include <utility>
 
@@ -25,11 +24,11 @@ public:
     /// Called when a question got no answer. Returns false if we have to go to the back. Only the question after a call wastes a turn.
     /// One may be bad luck, but two waiters that lose each grant would call each other for ever.
     bool keeps_place_without_answer() noexcept {
-        return !std::exchange(is_called_, false) || keeps_place_despite(++lost_turns_);
+        return !std::exchange(is_called_, false) || keeps_place_unless(std::exchange(has_lost_a_turn_, true));
     }
 
     /// Called with each answer that gives us a place. Returns false if we have to go to the back: we were away for longer than any place or call
-    /// lasts, and not for the first time.
+    /// lasts, twice in a row.
     bool keeps_place_after(const reply& busy, bool has_missed_a_call, lease_clock::time_point now) noexcept {
         is_called_ = false;
         const auto last = std::exchange(place_, place{now, protocol::queued::ask_again_in(busy)});
@@ -37,10 +36,14 @@ public:
             return true;
         }
         const auto excused = has_missed_a_call ? lease_clock::duration::zero() : last->pause + late_time_out;
-        if (now - last->given_at <= longest_response + excused) {
-            return true;
+        if (now - last->given_at > longest_response + excused) {
+            return keeps_place_unless(std::exchange(back_at_, now).has_value());
         }
-        return keeps_place_despite(++absences_);
+        // If the lock were idle and we were first, we would have been called by now.
+        if (!has_missed_a_call && back_at_ <= now - longest_response) {
+            back_at_.reset();
+        }
+        return true;
     }
 
 private:
@@ -49,19 +52,17 @@ private:
         std::chrono::milliseconds pause; ///< after which we were to ask again
     };
 
-    /// The first wasted turn is forgiven.
-    bool keeps_place_despite(std::size_t wasted_turns) noexcept {
-        if (wasted_turns < 2) {
-            return true;
+    bool keeps_place_unless(bool has_happened_before) noexcept {
+        if (has_happened_before) {
+            place_.reset();
         }
-        place_.reset();
-        return false;
+        return !has_happened_before;
     }
 
     std::optional<place> place_; // by the last answer that gave us one
     bool is_called_ = false;     // since then
-    std::size_t lost_turns_ = 0;
-    std::size_t absences_ = 0;
+    bool has_lost_a_turn_ = false;
+    std::optional<lease_clock::time_point> back_at_; // after the last absence, until that is forgiven
 };
 
 } // namespace distlock::detail
