@@ -64,6 +64,30 @@ protected:
     std::error_code ec;
 };
 
+TEST_F(Borrower, waiters_begin_few_tls_handshakes_at_a_time) {
+    const auto source = std::make_shared<fake_source>(there);
+    for (const bool has_tls : {false, true}) {
+        const auto many =
+            std::make_shared<server_access<one_thread_clock>>(session{{}, {.tls = has_tls ? source : nullptr}, source});
+        const auto served_of = [&](int waiters, bool need_new_connections) {
+            int served = 0;
+            for (int i = 0; i < waiters; ++i) {
+                served += transport{many}.await(wait_for_call, in(1s), ec).is_nil() ? 0 : 1;
+                EXPECT_FALSE(ec);
+                if (need_new_connections) {
+                    many->here().close_idle();
+                }
+            }
+            return served;
+        };
+        EXPECT_EQ(served_of(30, true), has_tls ? 8 : 30);
+        waiting_clock::time += 40ms;
+        EXPECT_EQ(served_of(30, true), has_tls ? 2 : 30);
+        waiting_clock::time += 20ms;
+        EXPECT_EQ(served_of(30, false), 30);
+    }
+}
+
 TEST_F(Borrower, a_wait_fails_if_it_has_not_shared_its_stream_with_the_unread_write_before_it) {
     constexpr std::array<std::string_view, 3> count_replicas{"WAIT", "1", "50"};
     for (const bool breaks : {true, false}) {

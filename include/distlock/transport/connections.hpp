@@ -5,6 +5,7 @@
 #include "distlock/detail/crowds.hpp"
 #include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/per_process.hpp"
+#include "distlock/detail/rate_limit.hpp"
 #include "distlock/transport/conversation.hpp"
 #include "distlock/transport/session.hpp"
 
@@ -74,6 +75,21 @@ public:
         monitor_.notify_all();
     }
 
+    /// Returns false if a waiter has to do without this connection for now. A TLS handshake takes milliseconds from the server's main thread, so a
+    /// hundred waiters that connect at once would make everybody's answers late.
+    bool admit_to_connect(conversation<Clock>& one) {
+        if (!to_.options().tls || !one.is_closed()) {
+            return true;
+        }
+        const std::lock_guard guard{monitor_};
+        const auto now = Clock::now();
+        if (now < handshakes_.next()) {
+            return false;
+        }
+        handshakes_.note_event(now);
+        return true;
+    }
+
     /// Returns false if the shared connection has no room for this command, which blocks it. The server runs such commands one after the other, so
     /// hundreds of them would hold up all releases and renewals for longer than a lease lasts.
     bool admit_to_common(const handle& blocking) {
@@ -106,6 +122,7 @@ private:
     typename Clock::monitor monitor_;
     std::vector<std::unique_ptr<conversation<Clock>>> idle_;
     std::vector<handle> blocking_; // see admit_to_common()
+    rate_limit handshakes_{std::chrono::milliseconds{20}, 8};
     std::size_t made_ = 0;
     std::atomic<std::uint64_t> common_streams_{0}; // at the last call of take()
 };
