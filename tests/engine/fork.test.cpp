@@ -2,6 +2,9 @@
 #include "engine/vocabulary.hpp"
 #include "support/in_a_fork.hpp"
 
+#include <sys/wait.h>
+#include <unistd.h>
+
 #include <atomic>
 #include <cstdint>
 #include <optional>
@@ -167,6 +170,28 @@ TEST_F(Fork, a_child_is_told_of_no_loss_of_its_parents) {
     });
     EXPECT_EQ(status, 0);
     redis.expect(del(same_as(token))).answers(gone());
+}
+
+TEST_F(Fork, a_child_that_returns_from_a_callback_in_the_middle_of_a_wait_owns_what_it_gets) {
+    auto go_on_in_a_child = [](const retry::attempt&) {
+        if (const pid_t child = fork(); child != 0) {
+            int status = 0;
+            _exit(waitpid(child, &status, 0) == child && WIFEXITED(status) ? WEXITSTATUS(status) : 3);
+        }
+        return 1ms;
+    };
+    const int status = in_a_fork([&] {
+        plain_lock<scripted_pipeline, decltype(go_on_in_a_child)> waiting{redis, "k", {.ttl = 10s}, go_on_in_a_child};
+        expect_busy_and_asks(redis);
+        redis.expect(set(capture(token2)));
+        if (!waiting.try_lock_for(1s, ec) || !waiting.owns_lock()) {
+            return 1;
+        }
+        redis.expect(del(same_as(token2))).answers(yes());
+        return waiting.release(ec) == release_outcome::released ? 0 : 2;
+    });
+    EXPECT_EQ(status, 0);
+    redis.expect(del(same_as(token))).answers(yes());
 }
 
 TEST_F(Fork, a_child_does_not_pay_its_parents_debts) {
