@@ -120,6 +120,10 @@ command_line parse(int argc, char** argv) {
                "Sentinel and Redis Cluster are not supported")
             ->envname("DISTLOCK_URL")
             ->type_name("URL");
+    app.add_option("--tls-ca", chosen.tls_ca,
+                   "For rediss://: the authorities to trust instead of the\nsystem's, in PEM format")
+        ->envname("DISTLOCK_TLS_CA")
+        ->type_name("FILE");
     app.add_option("--tls-cert", chosen.tls_certificate,
                    "For rediss://: a certificate to show to the server, in PEM format")
         ->envname("DISTLOCK_TLS_CERT")

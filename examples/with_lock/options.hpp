@@ -15,6 +15,8 @@ struct options {
     /// The program and its arguments.
     std::vector<std::string> command;
     std::string url = "redis://127.0.0.1:6379";
+    /// For rediss://: the authorities to trust instead of the system's.
+    std::string tls_ca;
     /// For rediss://: our own certificate, and its private key if that is in another file.
     std::string tls_certificate;
     std::string tls_key;

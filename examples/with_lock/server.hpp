@@ -15,7 +15,7 @@
 
 namespace with_lock {
 
-/// Connections to the chosen server, with TLS for rediss://. OpenSSL's SSL_CERT_FILE can name your own certificate authority.
+/// Connections to the chosen server, with TLS for rediss://.
 inline distlock::pool<> connections_for(const options& chosen) {
     using namespace std::chrono_literals;
     // A cron job should run on a busy machine too. But a dead connection has to be noticed in time to renew the lock, and it keeps a free lock idle.
@@ -24,12 +24,14 @@ inline distlock::pool<> connections_for(const options& chosen) {
                                       .command_timeout = std::min<std::chrono::milliseconds>(patience, 1500ms)};
     if (distlock::parse_url(chosen.url).tls) {
 #ifdef WITH_LOCK_HAS_TLS
-        options.tls = distlock::openssl{.certificate_file = chosen.tls_certificate, .key_file = chosen.tls_key};
+        options.tls = distlock::openssl{
+            .ca_file = chosen.tls_ca, .certificate_file = chosen.tls_certificate, .key_file = chosen.tls_key};
 #else
         throw std::runtime_error{"rediss:// needs OpenSSL, and this with_lock was built without it"};
 #endif
-    } else if (!chosen.tls_certificate.empty() || !chosen.tls_key.empty()) {
-        throw std::runtime_error{"--tls-cert and --tls-key (DISTLOCK_TLS_CERT, DISTLOCK_TLS_KEY) need a rediss:// URL"};
+    } else if (!chosen.tls_ca.empty() || !chosen.tls_certificate.empty() || !chosen.tls_key.empty()) {
+        throw std::runtime_error{
+            "--tls-ca, --tls-cert and --tls-key (DISTLOCK_TLS_CA, _CERT and _KEY) need a rediss:// URL"};
     }
     return distlock::pool{chosen.url, options};
 }

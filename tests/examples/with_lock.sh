@@ -788,7 +788,13 @@ tls)
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=test -addext subjectAltName=IP:127.0.0.1 \
         -out "$folder/own.pem" -keyout "$folder/own.key" 2>"$folder/err"
     start_server --tls-cert-file "$folder/own.pem" --tls-key-file "$folder/own.key" --tls-ca-cert-file "$folder/own.pem"
-    export DISTLOCK_URL=rediss://127.0.0.1:$port SSL_CERT_FILE=$folder/own.pem
+    export DISTLOCK_URL=rediss://127.0.0.1:$port
+    run "$with_lock" --wait 1h --tls-cert "$folder/own.pem" --tls-key "$folder/own.key" job -- echo ran
+    expect 'without the authority' "$code $out" '125 '
+    expect_part 'message without the authority' "$err" 'certificate verify failed'
+    run "$with_lock" --tls-ca "$folder/own.pem" --tls-cert "$folder/own.pem" --tls-key "$folder/own.key" job -- echo ran
+    expect "with the authority ($err)" "$code $out" '0 ran'
+    export SSL_CERT_FILE=$folder/own.pem
     run "$with_lock" -n job -- echo ran
     expect 'without a certificate' "$code $out" '125 '
     run "$with_lock" --tls-cert "$folder/own.pem" --tls-key "$folder/own.key" job -- echo ran
