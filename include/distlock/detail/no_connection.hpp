@@ -17,10 +17,11 @@ namespace distlock::detail {
 struct no_connection {
     template <class Other>
     no_connection(const Other&) {
-        static_assert(std::is_void_v<Other>,
-                      "pass a connection that lives longer, for example a distlock::hiredis_connection "
-                      "made from the URL, a distlock::hiredis_ref over the redisContext, or a "
-                      "distlock::redis_plus_plus over the sw::redis::Redis");
+        static_assert(
+            std::is_void_v<Other>,
+            "pass a connection that is not const and lives longer, for example a distlock::hiredis_connection "
+            "made from the URL, a distlock::hiredis_ref over the redisContext, or a "
+            "distlock::redis_plus_plus over the sw::redis::Redis");
     }
     reply execute(std::span<const std::string_view>, lease_clock::time_point, std::error_code&) const;
 };
