@@ -9,6 +9,8 @@
 #include <optional>
 #include <stop_token>
 #include <string>
+#include <system_error>
+#include <thread>
 #include <type_traits>
 
 namespace distlock::test {
@@ -171,6 +173,22 @@ TEST_F(RecursiveLock, does_not_release_what_another_one_has_locked) {
     EXPECT_EQ(other.release(), std::nullopt);
     EXPECT_EQ(other.release(ec), std::nullopt);
     EXPECT_TRUE(it.owns_lock());
+}
+
+// The process_lock ignores that thread, so the owner still has to unlock it.
+TEST_F(RecursiveLock, over_a_process_lock_it_keeps_its_levels_if_another_thread_unlocks) {
+    process_lock shared{lock};
+    for_threads mine{shared};
+    expect_one_hold();
+    mine.lock();
+    std::jthread{[&] {
+        mine.unlock();
+        mine.release(ec);
+    }}.join();
+    EXPECT_EQ(ec, std::errc::operation_not_permitted);
+    EXPECT_EQ(mine.depth(), 1U);
+    mine.unlock();
+    EXPECT_FALSE(lock.owns_lock());
 }
 
 TEST_F(RecursiveLock, an_unknown_release_may_be_asked_for_again) {

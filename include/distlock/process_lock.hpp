@@ -70,6 +70,8 @@ template <class Lock, threading_clock Clock = lease_clock>
 class process_lock : detail::lockable<process_lock<Lock, Clock>, Clock> {
     using base = detail::lockable<process_lock, Clock>;
     friend base;
+    template <class Wrapped>
+    friend class recursive_lock; // asks may_let_go()
 
 public:
     /// As in lease_clock.

@@ -97,9 +97,10 @@ public:
     using base::try_lock_until;
     /// @}
 
-    /// Unlocks one level. The last one releases the lock, as Lock::unlock() does. Does nothing if the lock is not held.
+    /// Unlocks one level. The last one releases the lock, as Lock::unlock() does. Does nothing if the lock is not held, or if it is a
+    /// process_lock that another thread owns.
     void unlock() noexcept {
-        if (leaves_last()) {
+        if (may_let_go() && leaves_last()) {
             lock_.unlock();
         }
     }
@@ -166,7 +167,15 @@ private:
     /// Unlocks one level and returns true if it was the last.
     bool leaves_last() noexcept { return depth_ > 0 && --depth_ == 0; }
     /// The same, or there is no level and the last release may be repeated. Another recursive_lock may hold the wrapped lock by now.
-    bool may_release() noexcept { return depth_ > 0 ? leaves_last() : !lock_.owns_lock(); }
+    bool may_release() noexcept { return may_let_go() && depth_ > 0 ? leaves_last() : !lock_.owns_lock(); }
+    /// False if the wrapped lock would ignore this thread. Then the level has to stay, or the owner's unlock() would do nothing either.
+    bool may_let_go() const noexcept {
+        if constexpr (requires { lock_.may_let_go(); }) {
+            return lock_.may_let_go();
+        } else {
+            return true;
+        }
+    }
 
     std::optional<Lock> own_;
     Lock& lock_;
