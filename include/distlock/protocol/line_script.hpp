@@ -274,6 +274,8 @@ for i = 1, #KEYS, step do
         leave(token)
         if not is_gap then admit() end -- those behind us may enter where we could not
       else
+        -- If we ask too late, others take the locks that we have, or join the holders ahead of us. So leave more time for late packets then.
+        if i > 1 or holders < alone and waiter(0) == token then pause = math.min(pause, 600) end
         -- The first and the last also ask when the next lease ends. Beside clients that wake nobody they poll: at uneven intervals,
         -- which grow slowly while the same client keeps the lock.
         if last or waiter(0) == token then
@@ -325,6 +327,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "ee86115e2b9c8a130aa5645529dbd0b2313e77c2"};
+inline constexpr script line_script{line_text.text(), "c2707d7b6c2994a8abc29548b5c673ed6ef90923"};
 
 } // namespace distlock::protocol

@@ -220,6 +220,32 @@ TEST_F(Line, a_writer_does_not_ask_at_the_end_of_each_readers_lease) {
     EXPECT_EQ(ask(me), 6);
 }
 
+// Its wait may end 100 ms late, and each of three packets may be 200 ms late.
+TEST_F(Line, a_waiter_whose_question_is_late_is_not_passed_by_readers_and_keeps_the_locks_that_it_has) {
+    const auto pause_of = [&](char name, std::string_view limit, const std::vector<std::string>& keys) {
+        std::vector<std::string> words{"EVAL", std::string{protocol::line_script.text},
+                                       std::to_string(3 * keys.size())};
+        for (const auto& key : keys) {
+            words.insert(words.end(), {key, key + ":distlock.waiting", key + ":distlock.asked"});
+        }
+        words.insert(words.end(), {"ask", std::string(32, name), "60000", std::string{limit}, "0", "50"});
+        const std::vector<std::string_view> argv{words.begin(), words.end()};
+        return simulated_.execute(argv).elements().at(1).as_integer();
+    };
+    constexpr auto readers = "1000000000";
+    ASSERT_EQ(pause_of('a', readers, {"k"}), 0);
+    pause_of('b', "1", {"k"});
+    pause_of('c', readers, {"k"});
+    redis_.advance(1000 * (pause_of('b', "1", {"k"}) + 699));
+    EXPECT_GT(pause_of('c', readers, {"k"}), 0);
+
+    ASSERT_EQ(pause_of('a', "1", {"y"}), 0);
+    pause_of('b', "1", {"x", "y"});
+    pause_of('c', "1", {"y"});
+    redis_.advance(1000 * (pause_of('b', "1", {"x", "y"}) + 699));
+    EXPECT_GT(pause_of('d', "1", {"x"}), 0);
+}
+
 TEST_F(Line, an_owner_does_not_give_way_if_its_question_arrives_again) {
     for (int i = 0; i < 4; ++i) {
         EXPECT_EQ(ask(me), 0);

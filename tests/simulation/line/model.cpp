@@ -105,6 +105,10 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
         return 25;
     }
     const bool is_last = pause == 200;
+    constexpr std::int64_t cautious = 600;
+    if (q.has_some && q.waits()) {
+        pause = std::min(pause, cautious);
+    }
     const bool is_gap = holders_.empty() && free_ && now_ + *free_ < 25;
     if (is_gap && line_.front().token != q.token) {
         if (q.waits()) {
@@ -124,6 +128,9 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
         return pause;
     }
     bells_.erase(q.token);
+    if (!alone_ && line_.front().token == q.token) {
+        pause = std::min(pause, cautious);
+    }
     if (is_last || line_.front().token == q.token) {
         for (const auto& [token, ends] : holders_) {
             pause = std::min(pause, std::max<std::int64_t>(ends - now_ + 1, std::ssize(holders_) > q.limit ? 25 : 0));

@@ -23,7 +23,8 @@ public:
         std::int64_t limit;
         std::int64_t waited_us;
         std::int64_t responds;
-        bool several; // asks for other locks too
+        bool several;          // asks for other locks too
+        bool has_some = false; // of those already
         bool waits() const { return waited_us >= 0; }
     };
 

@@ -209,12 +209,13 @@ private:
     }
 
     void ask(client& who, bool waits) {
-        const line_model::question q{who.token,       pick({30, 400, 4000}), who.limit, waits ? now_ - who.since : -1,
-                                     pick({50, 350}), who.locks.size() > 1};
+        line_model::question q{who.token,       pick({30, 400, 4000}), who.limit, waits ? now_ - who.since : -1,
+                               pick({50, 350}), who.locks.size() > 1};
         const bool fenced = one_in(3);
         const auto got = run_script(who, "ask", {q.ttl, q.limit, q.waited_us, q.responds}, fenced);
         for (std::size_t i = 0; i < who.locks.size(); ++i) {
             auto& lock = locks_[who.locks[i]];
+            q.has_some = i > 0;
             if (auto pause = lock.ask(q)) {
                 if (lock.is_overtaken() && got.is_array()) {
                     pause = std::min(*pause, std::max<std::int64_t>(got.elements().at(1).as_integer(), 10));
