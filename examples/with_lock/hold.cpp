@@ -81,10 +81,14 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
         return true;
     }
     if (*chosen.wait > 0ms) {
+        const auto deadline = distlock::lease_clock::now() + *chosen.wait;
         std::error_code ec;
         const bool acquired = lock.try_lock_for(*chosen.wait, stop, ec);
         if (!ec || stop.stop_requested()) {
             return acquired;
+        }
+        if (distlock::lease_clock::now() < deadline) { // a try that finds the lock busy would pass for the whole wait
+            throw std::system_error{ec, "try_lock_for " + lock.last_error()};
         }
     }
     return lock.try_lock(); // waits longer for an answer: one that comes just after the deadline is no outage

@@ -822,6 +822,19 @@ cluster)
     expect 'exit code' "$code" 125
     expect_part 'message' "$err" 'MOVED 1 node:1 (with_lock does not support a cluster)'
     ;;
+refused)
+    # A last try after an early error could find the lock busy, and pass for the whole wait.
+    start_server
+    cli config set requirepass secret >/dev/null
+    refusals() { cli --no-auth-warning -a secret info errorstats | sed -n 's/^errorstat_WRONGPASS:count=\([0-9]*\).*/\1/p'; }
+    run "$with_lock" --url "unix://:wrong@$folder/socket" -n job -- true
+    expect 'exit code of a try' "$code" 125
+    of_a_try=$(refusals)
+    run "$with_lock" --url "unix://:wrong@$folder/socket" --wait 1h job -- true
+    expect 'exit code of a wait' "$code" 125
+    expect_part 'message of a wait' "$err" WRONGPASS
+    expect 'refused logins' "$(refusals)" $((2 * of_a_try))
+    ;;
 no_server)
     run "$with_lock" -n job -- touch "$folder/ran"
     expect 'exit code' "$code" 125
