@@ -247,11 +247,11 @@ for i = 1, #KEYS, step do
   if yields or must_wait() then
     -- The last in the line asks five times a second, for all: everybody who asks also calls the first. The others ask once a second.
     local pause, last
+    local function stay(time)
+      pause = time
+      call('hset', asked, token, now + time + responds + 250 .. ' ' .. limit .. ' ' .. responds)
+    end
     if waited >= 0 then
-      local function stay(time)
-        pause = time
-        call('hset', asked, token, now + time + responds + 250 .. ' ' .. limit .. ' ' .. responds)
-      end
       -- What an earlier line has seen says nothing about this one.
       if pcall_('exists', waiting) == 0 then call('hdel', asked, 'seen') end
       -- If one of these commands is forbidden, no key may stay for ever. So PEXPIRE comes first, and again if there was no key yet.
@@ -275,7 +275,10 @@ for i = 1, #KEYS, step do
         if not is_gap then admit() end -- those behind us may enter where we could not
       else
         -- If we ask too late, others take the locks that we have, or join the holders ahead of us. So leave more time for late packets then.
-        if i > 1 or holders < alone and waiter(0) == token then pause = math.min(pause, 600) end
+        if i > 1 or holders < alone and waiter(0) == token then
+          stay(1000)
+          pause = last and 200 or 600
+        end
         -- The first and the last also ask when the next lease ends. Beside clients that wake nobody they poll: at uneven intervals,
         -- which grow slowly while the same client keeps the lock.
         if last or waiter(0) == token then
@@ -327,6 +330,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "c2707d7b6c2994a8abc29548b5c673ed6ef90923"};
+inline constexpr script line_script{line_text.text(), "05d1e183816d42c419166cd4c5fdc117fea3ee9a"};
 
 } // namespace distlock::protocol

@@ -234,8 +234,8 @@ TEST_F(Line, a_waiter_whose_question_is_late_is_not_passed_by_readers_and_keeps_
     };
     constexpr auto readers = "1000000000";
     ASSERT_EQ(pause_of('a', readers, {"k"}), 0);
-    pause_of('b', "1", {"k"});
-    pause_of('c', readers, {"k"});
+    redis_.advance(1000 * (pause_of('b', "1", {"k"}) + 699)); // as the last in line
+    EXPECT_GT(pause_of('c', readers, {"k"}), 0);
     redis_.advance(1000 * (pause_of('b', "1", {"k"}) + 699));
     EXPECT_GT(pause_of('c', readers, {"k"}), 0);
 

@@ -105,14 +105,17 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
         return 25;
     }
     const bool is_last = pause == 200;
-    constexpr std::int64_t cautious = 600;
-    if (q.has_some && q.waits()) {
-        pause = std::min(pause, cautious);
-    }
+    const auto take_care = [&] {
+        std::ranges::find(line_, q.token, &place::token)->alive_until = now_ + 1000 + q.responds + 250;
+        pause = std::min<std::int64_t>(pause, 600);
+    };
     const bool is_gap = holders_.empty() && free_ && now_ + *free_ < 25;
     if (is_gap && line_.front().token != q.token) {
         if (q.waits()) {
             bells_.erase(q.token);
+            if (q.has_some) {
+                take_care();
+            }
         } else {
             leave(q.token);
         }
@@ -128,8 +131,8 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
         return pause;
     }
     bells_.erase(q.token);
-    if (!alone_ && line_.front().token == q.token) {
-        pause = std::min(pause, cautious);
+    if (q.has_some || (!alone_ && line_.front().token == q.token)) {
+        take_care();
     }
     if (is_last || line_.front().token == q.token) {
         for (const auto& [token, ends] : holders_) {
