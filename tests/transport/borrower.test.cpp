@@ -682,6 +682,18 @@ TEST_F(BorrowerReplicas, only_count_on_the_stream_of_the_change) {
     EXPECT_EQ(lock.last_error(), "the connection broke between the two commands");
 }
 
+TEST_F(BorrowerReplicas, begin_few_tls_handshakes_at_a_time_too) {
+    const auto source = std::make_shared<fake_source>(there);
+    const auto many = std::make_shared<server_access<one_thread_clock>>(session{{}, {.tls = source}, source});
+    const int before = there.streams;
+    for (int i = 0; i < 30; ++i) {
+        transport{many}.execute_and_wait(ping, ping, 50ms, count, in(1s), ec);
+        EXPECT_FALSE(ec);
+        many->here().close_idle();
+    }
+    EXPECT_EQ(there.streams - before, 8 + 1) << "the others go over the shared one";
+}
+
 TEST_F(BorrowerReplicas, one_dead_extra_connection_condemns_the_idle_ones) {
     const auto many = std::make_shared<server_access<one_thread_clock>>(access->to.with(3));
     std::array extras{many->here().take({}, {}), many->here().take({}, {})};

@@ -68,11 +68,8 @@ public:
                 std::error_code& ec) {
         constexpr std::chrono::milliseconds moment{20};
         const auto patience = std::min(deadline, Clock::now() + moment);
-        auto over = here().take(patience, stop);
-        if (over && !here().admit_to_connect(*over)) {
-            here().give_back(std::move(over));
-        } else if (auto open = opened(std::move(over), patience, stop)) {
-            return block_over(std::move(open), argv, deadline, stop, ec);
+        if (auto over = take_open(patience, patience, stop)) {
+            return block_over(std::move(over), argv, deadline, stop, ec);
         }
         ec.clear();
         return {};
@@ -372,8 +369,7 @@ private:
         const auto trip = latest_answer();
         const auto now = Clock::now();
         const auto half_time = now + (deadline - now) / 2;
-        auto extra = opened(here().take({}, stop()),
-                            std::min(now + busy_machine + round_trips_to_connect * trip, half_time), stop());
+        auto extra = take_open({}, std::min(now + busy_machine + round_trips_to_connect * trip, half_time), stop());
         bool is_admitted = false;
         if (!extra) {
             typename crowds<Clock>::place in_line{waiting(), {}, now, half_time, stop()}; // no lock has the empty key
@@ -386,7 +382,7 @@ private:
                 }
                 const auto pause = (Clock::now() - since) / 4 + std::chrono::milliseconds{1};
                 Clock::sleep_until(std::min(Clock::now() + pause, half_time), stop());
-                extra = opened(here().take({}, stop()), std::min(Clock::now() + trip, half_time), stop());
+                extra = take_open({}, std::min(Clock::now() + trip, half_time), stop());
             }
         }
         ec.clear();
@@ -503,10 +499,13 @@ private:
               lease_clock::duration deafness = {}) {
         return until_stop(deadline, stop, deafness, [&](time_point until) { return over.wait(asked, bell_, until); });
     }
-    /// Opens an extra connection, which may be null. If it is not open by `open_by`, gives it back and returns nullptr; the next caller goes on connecting.
-    std::unique_ptr<conversation<Clock>> opened(std::unique_ptr<conversation<Clock>> extra, time_point open_by,
-                                                const std::stop_token& stop) {
-        if (extra && !until_stop(open_by, stop, {}, [&](time_point wake) { return extra->opens_by(wake); })) {
+    /// Takes an extra connection. Returns nullptr if none is free by `free_by`, or if it is not open by `open_by`; then the next caller goes on
+    /// connecting.
+    std::unique_ptr<conversation<Clock>> take_open(time_point free_by, time_point open_by,
+                                                   const std::stop_token& stop) {
+        auto extra = here().take(free_by, stop);
+        const auto opens_by = [&](time_point wake) { return extra->opens_by(wake); };
+        if (extra && !(here().admit_to_connect(*extra) && until_stop(open_by, stop, {}, opens_by))) {
             here().give_back(std::move(extra));
         }
         return extra;

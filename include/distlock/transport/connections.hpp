@@ -75,7 +75,7 @@ public:
         monitor_.notify_all();
     }
 
-    /// Returns false if a waiter has to do without this connection for now. A TLS handshake takes milliseconds from the server's main thread, so a
+    /// Returns false if the caller has to do without this connection for now. A TLS handshake takes milliseconds from the server's main thread, so a
     /// hundred waiters that connect at once would make everybody's answers late.
     bool admit_to_connect(conversation<Clock>& one) {
         if (!to_.options().tls || !one.is_closed()) {
