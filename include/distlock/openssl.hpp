@@ -32,7 +32,8 @@ namespace distlock {
 /// full path. If that has a colon or is closed to the user, a relative one is used as it is, and the program must not change its directory.
 ///
 /// If one side rejects the other's certificate, calls fail with errc::unreachable. After a second of that they fail with errc::refused, which also
-/// ends a wait. But a connection that has worked before takes it for an outage, because the certificate may be being replaced.
+/// ends a wait. But a connection that has worked before takes it for an outage, because the certificate may be being replaced. In a cluster
+/// and for a quorum, each server counts by itself.
 ///
 /// Any call that talks to the server, unlock() included, empties the thread's OpenSSL error queue, because SSL_get_error(3) needs that. If you use
 /// OpenSSL yourself, read its errors before a lock goes out of scope.

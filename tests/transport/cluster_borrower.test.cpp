@@ -966,6 +966,31 @@ TEST_F(ClusterBorrower, a_release_long_after_an_unanswered_one_reaches_the_new_m
     EXPECT_TRUE(servers[5].has_heard({"DEL", "k"}));
 }
 
+// If that node fails, nobody else could name its successor.
+TEST_F(ClusterBorrower, a_map_with_a_single_node_is_asked_for_again_after_five_seconds) {
+    seed_count = 1;
+    transport alone{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+    const auto is_served = [&] { return alone.execute(del, no_deadline, ec).is_integer(1); };
+    const auto maps_after = [&](lease_clock::duration pause) {
+        test::waiting_clock::time += pause;
+        EXPECT_TRUE(is_served());
+        return std::ranges::count(servers[0].heard, test::resp::argv{"CLUSTER", "SLOTS"});
+    };
+    EXPECT_EQ(maps_after(0s), 1);
+    EXPECT_EQ(maps_after(4999ms), 1);
+    servers[0].answer = [](const test::resp::argv& words) {
+        return words[0] == "CLUSTER" ? "*1\r\n*4\r\n:0\r\n:16383\r\n*2\r\n$1\r\nn\r\n:0\r\n*2\r\n$1\r\nn\r\n:1\r\n"
+                                     : ":1\r\n";
+    };
+    EXPECT_EQ(maps_after(1ms), 2);
+    EXPECT_EQ(maps_after(1h), 2) << "it has a replica now";
+    master = 1;
+    servers[0].is_silent = true;
+    EXPECT_FALSE(is_served());
+    EXPECT_TRUE(is_served());
+    EXPECT_TRUE(servers[1].has_heard({"DEL", "k"}));
+}
+
 TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed) {
     master = 5;
     {

@@ -132,6 +132,10 @@ public:
         constexpr std::chrono::milliseconds moment{50}; // between looks at `stop`
         refusal.reset();
         std::unique_lock guard{monitor_};
+        if (stale_at_ && Clock::now() >= *stale_at_) {
+            stale_at_.reset();
+            is_stale_ = true;
+        }
         if (masters_[slot] != nullptr) {
             const auto is_trusted = [&] { return searches_ >= cleared_by_[masters_[slot]]; };
             if (is_searching_ ? is_trusted() : !is_stale_) {
@@ -269,6 +273,8 @@ private:
                 listed.insert(&find_or_add(replica));
             }
         }
+        // If the only node fails, nobody can name its successor. So look for a replica now and then.
+        stale_at_ = listed.size() == 1 ? std::optional{Clock::now() + std::chrono::seconds{5}} : std::nullopt;
         ever_listed_.insert(listed.begin(), listed.end());
         auto departed = sources_;
         std::erase_if(departed,
@@ -295,7 +301,8 @@ private:
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     std::atomic<bool> has_dated_map_{false};
     bool is_stale_ = true;
-    bool doubts_all_ = false; // not only the slots of nodes that have failed
+    std::optional<time_point> stale_at_; // if the map gets stale by its age alone
+    bool doubts_all_ = false;            // not only the slots of nodes that have failed
     // A node that has failed is in doubt until so many searches have ended.
     std::map<const node*, std::uint64_t> cleared_by_;
     bool is_searching_ = false;
