@@ -106,6 +106,9 @@ protected:
         switch (me_.dice().between(0, 3)) {
         case 0:
             got = lock_->try_lock(ec);
+            if (!got && !ec && books_.free_since().value_or(call_begun_) < call_begun_ && !books_.has_a_queue) {
+                me_.where().violated(me_.name() + " found it busy, although it was free all the time");
+            }
             break;
         case 1:
         case 2: {
