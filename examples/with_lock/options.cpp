@@ -120,10 +120,11 @@ command_line parse(int argc, char** argv) {
                "Sentinel and Redis Cluster are not supported")
             ->envname("DISTLOCK_URL")
             ->type_name("URL");
-    app.add_option("--tls-ca", chosen.tls_ca,
-                   "For rediss://: the authorities to trust instead of the\nsystem's, in PEM format")
-        ->envname("DISTLOCK_TLS_CA")
-        ->type_name("FILE");
+    auto* const authorities =
+        app.add_option("--tls-ca", chosen.tls_ca,
+                       "For rediss://: the authorities to trust instead of the\nsystem's, in PEM format")
+            ->envname("DISTLOCK_TLS_CA")
+            ->type_name("FILE");
     app.add_option("--tls-cert", chosen.tls_certificate,
                    "For rediss://: a certificate to show to the server, in PEM format")
         ->envname("DISTLOCK_TLS_CERT")
@@ -180,6 +181,11 @@ command_line parse(int argc, char** argv) {
     // With the default server instead, each machine would have a lock of its own. CLI11 ignores an empty variable.
     if (url->empty() && std::getenv("DISTLOCK_URL") != nullptr) { // NOLINT(concurrency-mt-unsafe): there is one thread
         return refuse("DISTLOCK_URL is empty: set it to the server's URL");
+    }
+    // NOLINTNEXTLINE(concurrency-mt-unsafe): as above
+    if (chosen.tls_ca.empty() && (authorities->count() > 0 || std::getenv("DISTLOCK_TLS_CA") != nullptr)) {
+        return refuse(
+            "--tls-ca (DISTLOCK_TLS_CA) is empty: name a file, or leave it out to trust the system's authorities");
     }
     if (chosen.min_hold > chosen.ttl && !chosen.inspect) {
         return refuse("--min-hold is longer than the ttl: add --ttl " + duration_option::write(chosen.min_hold));

@@ -779,6 +779,10 @@ tls)
     run "$with_lock" --tls-cert "$folder/own.pem" job -- true
     expect 'exit code without TLS' "$code" 125
     expect_part 'message without TLS' "$err" 'need a rediss:// URL'
+    run "$with_lock" --tls-ca '' job -- true
+    expect_part 'message for an empty --tls-ca' "$code $err" '125 with_lock: --tls-ca (DISTLOCK_TLS_CA) is empty'
+    DISTLOCK_TLS_CA='' run "$with_lock" job -- true
+    expect_part 'message for an empty variable' "$code $err" '125 with_lock: --tls-ca (DISTLOCK_TLS_CA) is empty'
     run "$with_lock" --url rediss://127.0.0.1:1 --tls-cert "$folder/own.pem" job -- true
     [[ $err != *'needs OpenSSL'* ]] && command -v openssl >/dev/null || exit 77
     expect 'exit code without the file' "$code" 125
