@@ -273,8 +273,9 @@ private:
                 listed.insert(&find_or_add(replica));
             }
         }
-        // If the only node fails, nobody can name its successor. So look for a replica now and then.
-        stale_at_ = listed.size() == 1 ? std::optional{Clock::now() + std::chrono::seconds{5}} : std::nullopt;
+        // If the only node fails, nobody can name its successor. So look for a replica now and then. (A URL may give that node a second address.)
+        const bool is_alone = listed.size() == 1 && all_.size() <= 2;
+        stale_at_ = is_alone ? std::optional{Clock::now() + std::chrono::seconds{5}} : std::nullopt;
         ever_listed_.insert(listed.begin(), listed.end());
         auto departed = sources_;
         std::erase_if(departed,
