@@ -388,6 +388,20 @@ TEST_F(RenewalRounds, renew_a_lease_that_has_delayed_others_after_them) {
     EXPECT_EQ(server.renewals, (strings{"a at 10000", "b at 12000", "a at 12000"}));
 }
 
+// The connections to three nodes have died silently, and new ones work.
+TEST_F(RenewalRounds, try_a_failed_renewal_again_before_one_that_became_due_later) {
+    server.delays = {{"a", hangs}, {"b", hangs}, {"c", hangs}};
+    auto& a = add("a", {.ttl = 4s}); // due at 1333 ms
+    run_until(500ms);
+    add("b", {.ttl = 4s});
+    run_until(1250ms);
+    add("c", {.ttl = 4s});
+    run_until(2400ms);
+    server.delays["a"] = 0ms;
+    run_until(4100ms);
+    EXPECT_GT(a.lease.valid_until(), lockstep_clock::now()) << testing::PrintToString(server.renewals);
+}
+
 TEST(RenewalRoundsLimit, is_a_second_unless_a_lease_in_trouble_would_delay_a_healthy_one) {
     struct row {
         bool is_in_trouble, next_is_in_trouble;
