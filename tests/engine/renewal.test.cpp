@@ -178,7 +178,7 @@ TEST(Renewal, case_23_that_fails_is_tried_again_soon_until_the_lease_is_over) {
     lease one;
     for (auto now = requested + 10s; now < validity(requested, 30s); now = one.it.due()) {
         one.send_in_vain(now, errc::unreachable);
-        ASSERT_GE(one.it.due(), now + 1ms + 250ms);
+        ASSERT_GE(one.it.due(), now + 1ms + (validity(requested, 30s) - now > 4001ms ? 1s : 250ms));
         EXPECT_LE(one.it.due(), now + 1ms + 1s);
         EXPECT_EQ(one.held.valid_until(), validity(requested, 30s));
         EXPECT_EQ(one.it.alarm(), validity(requested, 30s)) << "no loss yet";
