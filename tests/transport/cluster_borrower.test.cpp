@@ -56,6 +56,13 @@ protected:
         });
     }
     bool is_served() { return lock.execute(del, no_deadline, ec).is_integer(1); }
+    std::ptrdiff_t maps_given() const {
+        std::ptrdiff_t count = 0;
+        for (const auto& each : servers) {
+            count += std::ranges::count(each.heard, test::resp::argv{"CLUSTER", "SLOTS"});
+        }
+        return count;
+    }
     /// The first `count` nodes stop answering, and the lock notices it of the master.
     void hang(std::size_t count) {
         ASSERT_TRUE(is_served());
@@ -989,6 +996,32 @@ TEST_F(ClusterBorrower, a_map_with_a_single_node_is_asked_for_again_after_five_s
     EXPECT_FALSE(is_served());
     EXPECT_TRUE(is_served());
     EXPECT_TRUE(servers[1].has_heard({"DEL", "k"}));
+}
+
+TEST_F(ClusterBorrower, a_map_does_not_get_old_if_other_nodes_are_known) {
+    ASSERT_TRUE(is_served());
+    test::waiting_clock::time += 1h;
+    ASSERT_TRUE(is_served());
+    EXPECT_EQ(maps_given(), 1);
+}
+
+// A node checks rights before it redirects, and one that is cut off does not redirect at all.
+TEST_F(ClusterBorrower, a_replaced_master_is_left_if_it_denies_a_right_or_is_full) {
+    for (const auto* const refusal : {"-NOPERM no permissions to access a key\r\n", "-OOM command not allowed\r\n"}) {
+        ASSERT_TRUE(is_served());
+        auto& old = servers.at(static_cast<std::size_t>(master));
+        old.answer = [refusal, usual = old.answer](const test::resp::argv& words) {
+            return words[0] == "DEL" ? refusal : usual(words);
+        };
+        ++master;
+        const auto before = maps_given();
+        test::waiting_clock::time += 999ms;
+        EXPECT_FALSE(is_served());
+        test::waiting_clock::time += 1ms;
+        EXPECT_FALSE(is_served());
+        EXPECT_EQ(maps_given(), before) << "a user with narrow rights would ask for the map all the time";
+        EXPECT_TRUE(is_served());
+    }
 }
 
 TEST_F(ClusterBorrower, kept_releases_are_sent_when_the_connection_is_destroyed) {

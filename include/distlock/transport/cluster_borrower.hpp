@@ -329,8 +329,10 @@ private:
         // NOREPLICAS: a master that is cut off misses its replicas long before it says CLUSTERDOWN.
         // BUSY: a master that is stuck in a script is usually still the right one, and an old map could lead us away from it. So we only search
         // if we can recognise an old map.
-        if (may_be_replaced(answer, by) || protocol::has_code(answer.text(), "NOREPLICAS") ||
-            (protocol::has_code(answer.text(), "BUSY") && here().has_dated_map())) {
+        // NOPERM and OOM: these may hide a redirection. But they usually come from the right master, and may come often.
+        const auto is = [&](std::string_view code) { return protocol::has_code(answer.text(), code); };
+        if (may_be_replaced(answer, by) || is("NOREPLICAS") || (is("BUSY") && here().has_dated_map()) ||
+            ((is("NOPERM") || is("OOM")) && here().time_since_search() >= std::chrono::seconds{1})) {
             here().suspect(by);
         }
         auto said = slot_redirection_in(answer.text(), by.address.host);

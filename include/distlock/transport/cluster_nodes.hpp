@@ -111,6 +111,9 @@ public:
     /// After this time master_of() gives up, if it has an old map to go by. The next call goes on where it has stopped.
     lease_clock::duration longest_search() const noexcept { return longest_search_; }
 
+    /// The time since the latest search for the map began.
+    lease_clock::duration time_since_search() const noexcept { return Clock::now() - searched_at_.load(); }
+
     bool has_map() {
         const std::lock_guard guard{monitor_};
         return !ever_listed_.empty();
@@ -132,10 +135,8 @@ public:
         constexpr std::chrono::milliseconds moment{50}; // between looks at `stop`
         refusal.reset();
         std::unique_lock guard{monitor_};
-        if (stale_at_ && Clock::now() >= *stale_at_) {
-            stale_at_.reset();
-            is_stale_ = true;
-        }
+        // If the only node fails, nobody can name its successor. So look for a replica now and then.
+        is_stale_ = is_stale_ || (knows_one_node_ && time_since_search() >= std::chrono::seconds{5});
         if (masters_[slot] != nullptr) {
             const auto is_trusted = [&] { return searches_ >= cleared_by_[masters_[slot]]; };
             if (is_searching_ ? is_trusted() : !is_stale_) {
@@ -214,6 +215,7 @@ private:
         is_searching_ = true;
         is_stale_ = false;
         const auto begun = Clock::now();
+        searched_at_ = begun;
         auto found = [&, sources = sources_] {
             const unlocked meanwhile{guard};
             return search_.run(sources, deadline, stop);
@@ -273,9 +275,7 @@ private:
                 listed.insert(&find_or_add(replica));
             }
         }
-        // If the only node fails, nobody can name its successor. So look for a replica now and then. (A URL may give that node a second address.)
-        const bool is_alone = listed.size() == 1 && all_.size() <= 2;
-        stale_at_ = is_alone ? std::optional{Clock::now() + std::chrono::seconds{5}} : std::nullopt;
+        knows_one_node_ = listed.size() == 1 && all_.size() <= 2; // a URL may give it a second address
         ever_listed_.insert(listed.begin(), listed.end());
         auto departed = sources_;
         std::erase_if(departed,
@@ -302,8 +302,9 @@ private:
     std::vector<const node*> masters_ = std::vector<const node*>(slots_of_a_cluster); // by slot
     std::atomic<bool> has_dated_map_{false};
     bool is_stale_ = true;
-    std::optional<time_point> stale_at_; // if the map gets stale by its age alone
-    bool doubts_all_ = false;            // not only the slots of nodes that have failed
+    std::atomic<time_point> searched_at_{};
+    bool knows_one_node_ = false;
+    bool doubts_all_ = false; // not only the slots of nodes that have failed
     // A node that has failed is in doubt until so many searches have ended.
     std::map<const node*, std::uint64_t> cleared_by_;
     bool is_searching_ = false;
