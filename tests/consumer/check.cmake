@@ -91,6 +91,9 @@ if(WAY STREQUAL "missing_packages")
     # Installing the headers needs no hiredis.
     run(${cmake} -S ${ROOT} -B ${SCRATCH}/headers -D CMAKE_DISABLE_FIND_PACKAGE_hiredis=ON)
     run(${CMAKE_COMMAND} --install ${SCRATCH}/headers --prefix ${SCRATCH}/prefix)
+    if(NOT EXISTS ${SCRATCH}/prefix/include/distlock/guarantees.md)
+        message(FATAL_ERROR "the manual was not installed")
+    endif()
     return()
 endif()
 
