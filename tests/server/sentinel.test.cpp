@@ -368,6 +368,21 @@ TEST(SentinelSlow, what_was_released_during_a_failover_is_free_at_the_next_maste
     EXPECT_LT(lease_clock::now() - begun, 30s) << "it had to wait for the end of a lease that nobody has";
 }
 
+TEST(SentinelSlow, a_program_that_ends_before_the_promoted_replica_is_named_leaves_no_key_there) {
+    replicated_set set;
+    {
+        sentinel_connection redis{set.urls(), "mymaster"};
+        redis_lock lock{redis, "k", {.ttl = 1min, .replicas = 2}};
+        lock.lock();
+        auto old_master = set.master.connect_admin();
+        set.watcher(0).connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"});
+        ASSERT_TRUE(eventually([&] { return old_master.command({"ROLE"}).elements().at(2).elements().size() < 2; }));
+        EXPECT_EQ(lock.release(), release_outcome::released);
+    }
+    ASSERT_TRUE(eventually([&] { return set.master_port() != set.master.port(); }, 60s));
+    EXPECT_EQ(admin{set.master_port()}.pttl("k"), -2);
+}
+
 TEST(SentinelSlow, an_old_master_that_wakes_up_is_told_apart_by_the_numbers) {
     replicated_set set;
     hiredis_connection to_the_old{set.master.url_unix(), {.command_timeout = 10s}}; // does not ask the sentinels

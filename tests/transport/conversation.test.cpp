@@ -19,6 +19,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 namespace distlock::detail {
 namespace {
@@ -440,6 +441,45 @@ TEST_F(Conversation, is_destroyed_only_after_a_command_that_may_block_if_a_relea
         }
         EXPECT_EQ(time_taken_by([&] { with.reset(); }), has_release ? 400ms : 100ms);
     }
+}
+
+// With TLS, a server reads only two commands of a client that has gone.
+TEST_F(Conversation, with_tls_it_is_destroyed_only_after_a_stall_if_a_release_is_behind_two_commands) {
+    const auto source = std::make_shared<fake_source>(there);
+    const auto farewell = [&](bool has_tls, int ahead, lease_clock::duration stall) {
+        there = {};
+        with = std::make_unique<talk>(session{{}, {.tls = has_tls ? source : nullptr}, source});
+        open();
+        waiting_clock::time += 1min;
+        there.delay = stall;
+        for (int i = 0; i < ahead; ++i) {
+            ask({"PING"});
+        }
+        ask_to_release();
+        return time_taken_by([&] { with.reset(); });
+    };
+    EXPECT_EQ(farewell(true, 2, 700ms), 700ms);
+    EXPECT_EQ(farewell(true, 2, 1h), 1s) << "the command_timeout";
+    EXPECT_EQ(farewell(true, 1, 700ms), 100ms);
+    EXPECT_EQ(farewell(false, 2, 700ms), 100ms);
+}
+
+TEST_F(Conversation, a_reset_before_the_first_reply_hints_at_tls_unless_that_is_in_use) {
+    const auto source = std::make_shared<fake_source>(there);
+    const auto expect_after = [&](int error, std::string_view reason) {
+        there.is_silent = true;
+        there.error = error;
+        expect_failure(ask({"PING"}), errc::unreachable, reason);
+        there.is_silent = false;
+        waiting_clock::time += 1s;
+    };
+    expect_after(ECONNRESET, "receiving: Connection reset by peer (if this port is for TLS, use rediss://)");
+    expect_after(EIO, "receiving: Input/output error");
+    open();
+    with->drop(talk::any_stream);
+    expect_after(ECONNRESET, "receiving: Connection reset by peer");
+    with = std::make_unique<talk>(session{{}, {.tls = source}, source});
+    expect_after(ECONNRESET, "receiving: Connection reset by peer");
 }
 
 TEST_F(Conversation, repeats_a_refused_release_at_once_when_it_is_destroyed) {
@@ -964,6 +1004,9 @@ TEST_F(Conversation, rejected_handshakes_are_a_refusal_after_a_second_unless_it_
     EXPECT_TRUE(is_refused_after(1ms));
     there.rejects_handshakes = false;
     EXPECT_FALSE(is_refused_after(1s)) << "the server is only down";
+    there.rejects_handshakes = true;
+    EXPECT_FALSE(is_refused_after(1s)) << "the second begins anew";
+    EXPECT_TRUE(is_refused_after(1s));
 
     there.connecting = stream::progress::connected;
     open();
@@ -1694,6 +1737,64 @@ TEST_F(ConversationWithSentinels, its_destructor_brings_all_old_releases_to_a_fa
     ASSERT_TRUE(wait(ask_to_release()));
     with.reset();
     EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", key}), 200);
+}
+
+/// Has logged in at a master with one replica.
+class ConversationBeforeAFailover : public ConversationWithSentinels {
+protected:
+    ConversationBeforeAFailover() {
+        there.answer = [this](const argv& words) {
+            const auto listed = has_replica ? std::vector{reply::array({reply::string("h")})} : std::vector<reply>{};
+            return test::resp::encode(
+                words[0] == "ROLE" ? reply::array({reply::string("master"), reply::integer(0), reply::array(listed)})
+                                   : reply::integer(1));
+        };
+        with->drop(talk::any_stream);
+        open();
+    }
+    /// Returns how long the destructor takes, and how often the release was sent.
+    std::pair<lease_clock::duration, std::ptrdiff_t> farewell() {
+        const auto took = time_taken_by([&] { with.reset(); });
+        return {took, std::ranges::count(there.heard, argv{"DEL", "a"})};
+    }
+
+    /// The sentinels name another master from this time on.
+    void name_successor_at(lease_clock::time_point when) {
+        while_searching = [this, when] {
+            if (waiting_clock::now() < when) {
+                name_successor_at(when);
+            } else {
+                master->port = 1;
+            }
+        };
+    }
+
+    bool has_replica = true;
+};
+
+TEST_F(ConversationBeforeAFailover, its_destructor_waits_until_the_sentinels_name_a_replica_that_has_left) {
+    has_replica = false;
+    ASSERT_TRUE(wait(ask_to_release()));
+    name_successor_at(in(1200ms));
+    const auto [took, releases] = farewell();
+    EXPECT_EQ(took, 1200ms);
+    EXPECT_EQ(releases, 2);
+}
+
+TEST_F(ConversationBeforeAFailover, its_destructor_waits_for_two_seconds_if_that_replica_is_only_down) {
+    has_replica = false;
+    ASSERT_TRUE(wait(ask_to_release()));
+    EXPECT_EQ(farewell().first, 2s);
+}
+
+TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_while_the_replica_is_there) {
+    ASSERT_TRUE(wait(ask_to_release()));
+    EXPECT_EQ(farewell().first, 0s);
+}
+
+TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_if_it_has_released_nothing) {
+    has_replica = false;
+    EXPECT_EQ(farewell().first, 0s);
 }
 
 TEST_F(ConversationWithSentinels, repeats_answered_releases_once_and_only_to_another_master) {
