@@ -132,6 +132,10 @@ command_line parse(int argc, char** argv) {
     app.add_option("--tls-key", chosen.tls_key, "Its private key, not encrypted, unless that is in the same file")
         ->envname("DISTLOCK_TLS_KEY")
         ->type_name("FILE");
+    app.add_option("--tls-name", chosen.tls_name,
+                   "For rediss://: the name that the server's certificate must\nhave, if it is not the host of the URL")
+        ->envname("DISTLOCK_TLS_NAME")
+        ->type_name("NAME");
     auto* const wait = duration_option::add(
         app, "-w,--wait", chosen.wait, 0ms, 24h * 365,
         "How long to wait for the lock, or for a server that is down;\n0: do not wait. The default is to wait for "

@@ -24,14 +24,15 @@ inline distlock::pool<> connections_for(const options& chosen) {
                                       .command_timeout = std::min<std::chrono::milliseconds>(patience, 1500ms)};
     if (distlock::parse_url(chosen.url).tls) {
 #ifdef WITH_LOCK_HAS_TLS
-        options.tls = distlock::openssl{
-            .ca_file = chosen.tls_ca, .certificate_file = chosen.tls_certificate, .key_file = chosen.tls_key};
+        options.tls = distlock::openssl{.ca_file = chosen.tls_ca,
+                                        .certificate_file = chosen.tls_certificate,
+                                        .key_file = chosen.tls_key,
+                                        .server_name = chosen.tls_name};
 #else
         throw std::runtime_error{"rediss:// needs OpenSSL, and this with_lock was built without it"};
 #endif
-    } else if (!chosen.tls_ca.empty() || !chosen.tls_certificate.empty() || !chosen.tls_key.empty()) {
-        throw std::runtime_error{
-            "--tls-ca, --tls-cert and --tls-key (DISTLOCK_TLS_CA, _CERT and _KEY) need a rediss:// URL"};
+    } else if (!(chosen.tls_ca + chosen.tls_certificate + chosen.tls_key + chosen.tls_name).empty()) {
+        throw std::runtime_error{"the --tls-* options and the DISTLOCK_TLS_* variables need a rediss:// URL"};
     }
     return distlock::pool{chosen.url, options};
 }

@@ -804,6 +804,12 @@ tls)
     run "$with_lock" --tls-cert "$folder/own.pem" --tls-key "$folder/own.key" job -- echo ran
     expect "with a certificate ($err)" "$code $out" '0 ran'
     cat "$folder/own.pem" "$folder/own.key" >"$folder/both.pem"
+    run "$with_lock" --tls-name test --tls-cert "$folder/both.pem" job -- echo ran
+    expect "with the certificate's name ($err)" "$code $out" '0 ran'
+    run "$with_lock" -n --tls-name other --tls-cert "$folder/both.pem" job -- echo ran
+    expect_part 'with another name' "$code $err" 'hostname mismatch'
+    run "$with_lock" -n --url "redis://127.0.0.1:$port" job -- echo ran
+    expect_part 'without TLS' "$code $err" 'use rediss://'
     DISTLOCK_TLS_CERT=$folder/both.pem run "$with_lock" job -- "$with_lock" --inspect job
     expect "with one file, from the environment ($err)" "$code" 0
     lock_is_free || fail 'the lock was not released'
