@@ -19,18 +19,18 @@ public:
     /// The longest time for which the server keeps a lock for a waiter that it has called.
     static constexpr std::chrono::milliseconds longest_response{1000};
 
-    void note_call() noexcept { is_called_ = true; }
+    void note_call() noexcept { may_be_granted_ = true; }
 
-    /// Called when a question got no answer. Returns false if we have to go to the back. Only the question after a call wastes a turn.
-    /// One may be bad luck, but two waiters that lose each grant would call each other for ever.
+    /// Called when a question got no answer. Returns false if we have to go to the back. That only wastes a turn if the answer may have
+    /// been a grant. One may be bad luck, but two waiters that lose each grant would call each other for ever.
     bool keeps_place_without_answer() noexcept {
-        return !std::exchange(is_called_, false) || keeps_place_unless(std::exchange(has_lost_a_turn_, true));
+        return !std::exchange(may_be_granted_, true) || keeps_place_unless(std::exchange(has_lost_a_turn_, true));
     }
 
     /// Called with each answer that gives us a place. Returns false if we have to go to the back: we were away for longer than any place or call
     /// lasts, twice in a row.
     bool keeps_place_after(const reply& busy, bool has_missed_a_call, lease_clock::time_point now) noexcept {
-        is_called_ = false;
+        may_be_granted_ = protocol::queued::gives_way(busy);
         const auto last = std::exchange(place_, place{now, protocol::queued::ask_again_in(busy)});
         if (!last) {
             return true;
@@ -60,7 +60,7 @@ private:
     }
 
     std::optional<place> place_; // by the last answer that gave us one
-    bool is_called_ = false;     // since then
+    bool may_be_granted_ = true; // the next question: it enters the line, or follows a call or a gap
     bool has_lost_a_turn_ = false;
     std::optional<lease_clock::time_point> back_at_; // after the last absence, until that is forgiven
 };
