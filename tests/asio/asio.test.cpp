@@ -1618,6 +1618,29 @@ TEST_F(asio_test, WorksWithSentinelsAndClusters) {
     EXPECT_EQ(cluster_turns, 10);
 }
 
+TEST(asio_context, AContextThatEndsDuringAPlannedFailoverLeavesNoKeyAtTheNextMaster) {
+    const test::redis_server master;
+    const test::redis_server replica{{.args = {"--replicaof", "127.0.0.1", std::to_string(master.port())}}};
+    const auto has_replica = [&] {
+        return !master.connect_admin().command({"ROLE"}).elements().at(2).elements().empty();
+    };
+    ASSERT_TRUE(test::eventually(has_replica));
+    const test::sentinel watches{master.port(), 1};
+    {
+        asio::io_context io;
+        asio_pool found{io, {watches.url()}, "mymaster"};
+        asio_lock lock{found, "k", {.ttl = 1min}};
+        lock.async_lock([](std::error_code ec) { EXPECT_FALSE(ec); });
+        io.run();
+        ASSERT_TRUE(test::eventually([&] { return replica.connect_admin().pttl("k") > 0; }));
+        ASSERT_TRUE(test::eventually([&] {
+            return !watches.connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"}).is_error();
+        }));
+        ASSERT_TRUE(test::eventually([&] { return !has_replica(); }));
+    }
+    EXPECT_TRUE(test::eventually([&] { return replica.connect_admin().pttl("k") == -2; }));
+}
+
 TEST_F(asio_test, AMultiLockWhoseSlotIsBeingMovedHoldsUpNoPlainLock) {
     const test::cluster whole;
     const auto slot =

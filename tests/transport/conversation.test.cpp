@@ -1679,6 +1679,9 @@ class ConversationWithSentinels : public Conversation {
 protected:
     ConversationWithSentinels() {
         there.answer = [](const argv& words) { return words[0] == "ROLE" ? "*1\r\n$6\r\nmaster\r\n" : "+OK\r\n"; };
+        connect();
+    }
+    void connect() {
         session to{{}, {}, std::make_shared<fake_source>(there)};
         to.find_by(
             [this](bool, lease_clock::time_point until, std::string& why, bool& is_refused) {
@@ -1749,8 +1752,7 @@ protected:
                 words[0] == "ROLE" ? reply::array({reply::string("master"), reply::integer(0), reply::array(listed)})
                                    : reply::integer(1));
         };
-        with->drop(talk::any_stream);
-        open();
+        connect();
     }
     /// Returns how long the destructor takes, and how often the release was sent.
     std::pair<lease_clock::duration, std::ptrdiff_t> farewell() {
@@ -1785,6 +1787,18 @@ TEST_F(ConversationBeforeAFailover, its_destructor_waits_for_two_seconds_if_that
     has_replica = false;
     ASSERT_TRUE(wait(ask_to_release()));
     EXPECT_EQ(farewell().first, 2s);
+}
+
+TEST_F(ConversationBeforeAFailover, a_later_login_forgets_the_replica_only_at_another_master) {
+    for (const bool is_another : {false, true}) {
+        has_replica = true;
+        connect();
+        has_replica = false;
+        master->port = is_another ? 1 : endpoint{}.port;
+        with->drop(talk::any_stream);
+        ASSERT_TRUE(wait(ask_to_release()));
+        EXPECT_EQ(farewell().first, is_another ? 0s : 2s);
+    }
 }
 
 TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_while_the_replica_is_there) {

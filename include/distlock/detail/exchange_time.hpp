@@ -14,6 +14,9 @@ inline constexpr lease_clock::duration shortest_exchange = std::chrono::millisec
 inline constexpr lease_clock::duration longest_farewell = std::chrono::milliseconds{100};
 /// The same for a server that is working through the commands in front of a release.
 inline constexpr lease_clock::duration longest_backlog = std::chrono::seconds{5};
+/// The same for the sentinels to name a replica that they have promoted. They notice that with their next INFO, which they send once a second during
+/// a failover (sentinelSendPeriodicCommands() in Redis's sentinel.c).
+inline constexpr lease_clock::duration longest_failover = std::chrono::seconds{2};
 /// How much later than requested a server may end a blocking command: an idle server checks its time-outs ten times a
 /// second.
 inline constexpr lease_clock::duration late_time_out = std::chrono::milliseconds{250};
