@@ -191,6 +191,18 @@ TEST_F(RecursiveLock, over_a_process_lock_it_keeps_its_levels_if_another_thread_
     EXPECT_FALSE(lock.owns_lock());
 }
 
+TEST_F(RecursiveLock, so_does_one_over_such_a_recursive_lock) {
+    process_lock shared{lock};
+    for_threads inner{shared};
+    recursive_lock<for_threads> mine{inner};
+    expect_one_hold();
+    mine.lock();
+    std::jthread{[&] { mine.unlock(); }}.join();
+    EXPECT_EQ(mine.depth(), 1U);
+    mine.unlock();
+    EXPECT_FALSE(lock.owns_lock());
+}
+
 TEST_F(RecursiveLock, an_unknown_release_may_be_asked_for_again) {
     redis.expect(set(capture(token)));
     it.lock();

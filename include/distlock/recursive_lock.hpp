@@ -25,7 +25,7 @@
 
 namespace distlock {
 
-/// Makes any lock recursive: its owner may lock it again, and has to unlock it as often. The last unlock releases the lock.
+/// Makes any lock except a distlock::mutex recursive: its owner may lock it again, and has to unlock it as often. The last unlock releases the lock.
 ///
 ///     distlock::redis_lock lock{redis, "orders:42"};
 ///     distlock::recursive_lock again{lock};                                             // over an existing lock
@@ -42,6 +42,8 @@ template <class Lock>
 class recursive_lock : detail::lockable<recursive_lock<Lock>, lease_clock> {
     using base = detail::lockable<recursive_lock, lease_clock>;
     friend base;
+    template <class Wrapped>
+    friend class recursive_lock; // asks may_let_go()
     // A process_lock looks for the members that need these.
     static constexpr bool shows_options = requires(const Lock& its) { its.fenced(); };
     static constexpr bool shows_outages = requires(const Lock& its) { its.unanswered_since(); };
