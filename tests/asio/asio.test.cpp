@@ -1661,6 +1661,34 @@ TEST_F(asio_test, AMultiLockWhoseSlotIsBeingMovedHoldsUpNoPlainLock) {
 }
 
 #ifdef DISTLOCK_TEST_TLS
+TEST(asio_context, AContextThatEndsWhileATlsServerStallsLeavesNoKey) {
+    test::authority trusted;
+    test::redis_server its{trusted.server()};
+    std::atomic<bool> is_over{false};
+    std::jthread stall;
+    {
+        asio::io_context io;
+        asio_pool redis{io,
+                        its.url_tcp(),
+                        {.connect_timeout = 20s, .command_timeout = 20s, .tls = openssl{.ca_file = trusted.ca_file()}}};
+        std::deque<asio_lock> locks;
+        for (const auto* const key : {"a", "b", "c", "d"}) {
+            locks.emplace_back(redis, key, lock_options{.ttl = 1h}).async_lock([](std::error_code ec) {
+                EXPECT_FALSE(ec);
+            });
+        }
+        io.run();
+        its.suspend();
+        stall = std::jthread{[&] {
+            test::eventually([&] { return is_over.load(); }, 1s);
+            its.resume();
+        }};
+    }
+    is_over = true;
+    stall.join();
+    EXPECT_TRUE(test::eventually([&] { return its.connect_admin().command({"DBSIZE"}).is_integer(0); }));
+}
+
 TEST_F(asio_test, WorksWithTls) {
     int turns = 0;
     test::authority trusted;

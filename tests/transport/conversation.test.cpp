@@ -1789,16 +1789,39 @@ TEST_F(ConversationBeforeAFailover, its_destructor_waits_for_two_seconds_if_that
     EXPECT_EQ(farewell().first, 2s);
 }
 
-TEST_F(ConversationBeforeAFailover, a_later_login_forgets_the_replica_only_at_another_master) {
-    for (const bool is_another : {false, true}) {
-        has_replica = true;
-        connect();
-        has_replica = false;
-        master->port = is_another ? 1 : endpoint{}.port;
-        with->drop(talk::any_stream);
-        ASSERT_TRUE(wait(ask_to_release()));
-        EXPECT_EQ(farewell().first, is_another ? 0s : 2s);
-    }
+// A login at a new master comes before the replicas follow it, so that says nothing about the next failover.
+TEST_F(ConversationBeforeAFailover, a_later_login_does_not_forget_the_replica_even_at_another_master) {
+    has_replica = false;
+    master->port = 1;
+    with->drop(talk::any_stream);
+    ASSERT_TRUE(wait(ask_to_release()));
+    EXPECT_EQ(farewell().first, 2s);
+}
+
+// With min-replicas-to-write, until the other replicas follow it.
+TEST_F(ConversationBeforeAFailover, its_destructor_repeats_a_release_that_the_successor_refuses_at_first) {
+    has_replica = false;
+    ASSERT_TRUE(wait(ask_to_release()));
+    name_successor_at(in(500ms));
+    bool is_released = false;
+    there.answer = [&is_released, writable_at = in(1s), usual = there.answer](const argv& words) {
+        is_released = is_released || (words[0] == "DEL" && waiting_clock::now() >= writable_at);
+        return words[0] == "DEL" && !is_released ? "-NOREPLICAS not yet\r\n" : usual(words);
+    };
+    EXPECT_LT(farewell().first, 1500ms);
+    EXPECT_TRUE(is_released);
+}
+
+TEST_F(ConversationBeforeAFailover, its_destructor_has_time_to_reach_a_successor_that_was_named_already) {
+    ASSERT_TRUE(wait(ask_to_release()));
+    master->port = 1;
+    there.connecting = stream::progress::pending;
+    std::function<void()> connect_later = [&, then = in(700ms)] {
+        there.connecting = waiting_clock::now() < then ? stream::progress::pending : stream::progress::connected;
+        there.while_connecting = connect_later;
+    };
+    there.while_connecting = connect_later;
+    EXPECT_EQ(farewell().second, 2);
 }
 
 TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_while_the_replica_is_there) {

@@ -6,7 +6,6 @@
 #include "distlock/asio/library.hpp"
 #include "distlock/asio/server.hpp"
 #include "distlock/cluster.hpp"
-#include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/two_literals.hpp"
 #include "distlock/engine/renewer.hpp"
 #include "distlock/hiredis.hpp"
@@ -61,10 +60,7 @@ public:
     template <class Where>
     basic_asio_pool(Where&& where, const std::vector<std::string>& sentinels, std::string master,
                     sentinel_options options = detail::defaults<sentinel_options>())
-        : server_{make(where, sentinels, std::move(master), std::move(options))} {
-        server_->on->prolong_farewell(
-            detail::longest_failover); // the connection's destructor may wait for the next master
-    }
+        : server_{make(where, sentinels, std::move(master), std::move(options))} {}
     /// Each sentinel is one URL, with its port.
     template <class Where>
     basic_asio_pool(Where&&, detail::mistaken_urls, std::string, sentinel_options = {}) = delete;

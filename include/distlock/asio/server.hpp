@@ -5,11 +5,13 @@
 #include "distlock/asio/fibers.hpp"
 #include "distlock/asio/streams.hpp"
 #include "distlock/asio/waiting_room.hpp"
+#include "distlock/detail/exchange_time.hpp"
 #include "distlock/error.hpp"
 #include "distlock/hiredis.hpp"
 #include "distlock/sentinel.hpp"
 #include "distlock/watchdog.hpp"
 
+#include <algorithm>
 #include <memory>
 #include <optional>
 #include <string>
@@ -65,11 +67,12 @@ struct asio_server {
     std::optional<watchdog<Conn, fiber_clock>> dog;
 
 private:
+    /// Adapts the arguments of the connection. At the end of the context, its destructor gets the time that these options may need.
     template <class Other>
     static Other over_asio(Other same) {
         return same;
     }
-    static hiredis_options over_asio(hiredis_options options) {
+    hiredis_options over_asio(hiredis_options options) const {
         const auto complain = [](const char* text) { throw std::system_error{errc::invalid_argument, text}; };
         if (options.streams) {
             complain("an asio_pool has streams of its own");
@@ -78,9 +81,13 @@ private:
         if (options.tls && !(options.tls = options.tls->over(options.streams))) {
             complain("this kind of TLS has no over(), so it cannot run on an event loop");
         }
+        if (options.tls) {
+            on->prolong_farewell(std::min<lease_clock::duration>(options.command_timeout, longest_backlog));
+        }
         return options;
     }
-    static sentinel_options over_asio(sentinel_options options) {
+    sentinel_options over_asio(sentinel_options options) const {
+        on->prolong_farewell(longest_failover);
         return {over_asio(std::move(options.master)), over_asio(std::move(options.sentinels))};
     }
 };

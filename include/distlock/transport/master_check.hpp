@@ -34,6 +34,9 @@ public:
     /// How often that was so, after the first login.
     std::uint64_t failovers() const noexcept { return failovers_; }
 
+    /// True if a check has found another master since the last login.
+    bool is_leaving() const noexcept { return is_leaving_; }
+
     /// Called after each login. Forgets checks in progress, because they are older than the search that has led to this master.
     /// `searched_at`: when that search began.
     void note_login(time_point searched_at) {
@@ -45,7 +48,7 @@ public:
             left_for_ = {};
         }
         pending_ = nullptr;
-        asks_others_ = false;
+        asks_others_ = is_leaving_ = false;
         no_waiting_until_ = {};
         waited_in_vain_ = {};
         used_at_ = searched_at;
@@ -89,7 +92,7 @@ public:
             }
             // A long wait goes in steps, because the first sentinel gets half of each, and it may hang.
             if (go_on(guard, std::min({until, enough, now + longest}), doubts)) {
-                return true;
+                return is_leaving_ = true;
             }
         }
         return false;
@@ -181,6 +184,7 @@ private:
     std::optional<std::uint64_t> epoch_; // at the last login
     endpoint left_for_;                  // the other master that a check has found last
     bool asks_others_ = false; // the next check begins with another sentinel than the one that has answered last
+    bool is_leaving_ = false;
     std::uint64_t logins_ = 0;
     std::uint64_t failovers_ = 0;
     time_point check_at_{};   // when to ask again, or to look for the answer
