@@ -20,6 +20,7 @@ struct options {
     /// For rediss://: our own certificate, and its private key if that is in another file.
     std::string tls_certificate;
     std::string tls_key;
+    /// For rediss://: the name that the server's certificate must have; empty: the host of the URL.
     std::string tls_name;
     std::chrono::milliseconds ttl = std::chrono::seconds{30};
     /// The lock stays taken for this long, however soon the command ends.
