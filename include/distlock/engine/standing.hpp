@@ -24,7 +24,7 @@ public:
     /// Called when a question got no answer. Returns false if we have to go to the back. That only wastes a turn if the answer may have
     /// been a grant. One may be bad luck, but two waiters that lose each grant would call each other for ever.
     bool keeps_place_without_answer() noexcept {
-        return !std::exchange(may_be_granted_, true) || keeps_place_unless(std::exchange(has_lost_a_turn_, true));
+        return !may_be_granted_ || keeps_place_unless(std::exchange(has_lost_a_turn_, true));
     }
 
     /// Called with each answer that gives us a place. Returns false if we have to go to the back: we were away for longer than any place or call
@@ -60,7 +60,7 @@ private:
     }
 
     std::optional<place> place_; // by the last answer that gave us one
-    bool may_be_granted_ = true; // the next question: it enters the line, or follows a call or a gap
+    bool may_be_granted_ = true; // the next question: our turn has come, or no answer has said that we have to wait
     bool has_lost_a_turn_ = false;
     std::optional<lease_clock::time_point> back_at_; // after the last absence, until that is forgiven
 };
