@@ -461,6 +461,7 @@ TEST_F(Conversation, with_tls_it_is_destroyed_only_after_a_stall_if_a_release_is
     EXPECT_EQ(farewell(true, 2, 700ms), 700ms);
     EXPECT_EQ(farewell(true, 2, 1h), 1s) << "the command_timeout";
     EXPECT_EQ(farewell(true, 1, 700ms), 100ms);
+    EXPECT_EQ(farewell(true, 0, 700ms), 100ms);
     EXPECT_EQ(farewell(false, 2, 700ms), 100ms);
 }
 
@@ -1827,6 +1828,39 @@ TEST_F(ConversationBeforeAFailover, its_destructor_has_time_to_reach_a_successor
 TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_while_the_replica_is_there) {
     ASSERT_TRUE(wait(ask_to_release()));
     EXPECT_EQ(farewell().first, 0s);
+}
+
+TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_for_a_failover_that_is_over) {
+    master->port = 1;
+    waiting_clock::time += 1s;
+    ASSERT_TRUE(wait(ask_to_release()));
+    ASSERT_EQ(with->failovers(), 1U);
+    EXPECT_EQ(farewell().first, 0s);
+}
+
+TEST(ReplicasInARole, are_unknown_unless_a_master_lists_them) {
+    const auto word = reply::string("w");
+    EXPECT_EQ(replicas_in(reply::array({word, word, reply::array({word, word})})), 2U);
+    EXPECT_EQ(replicas_in(reply::array({word, word, reply::integer(6379)})), std::nullopt);
+    EXPECT_EQ(replicas_in(reply::array({word, reply::array({})})), std::nullopt);
+}
+
+TEST_F(ConversationBeforeAFailover, its_destructor_waits_for_a_slow_successor_to_answer) {
+    ASSERT_TRUE(wait(ask_to_release()));
+    master->port = 1;
+    there.answer = [this, usual = there.answer](const argv& words) {
+        if (words[0] == "DEL") {
+            there.is_silent = true; // from now on
+        }
+        return usual(words);
+    };
+    EXPECT_GE(farewell().first, 1s);
+}
+
+TEST_F(ConversationWithSentinels, its_destructor_does_not_ask_a_master_for_replicas_that_it_never_had) {
+    ASSERT_TRUE(wait(ask_to_release()));
+    with.reset();
+    EXPECT_EQ(std::ranges::count(there.heard, argv{"ROLE"}), 1) << "in the login";
 }
 
 TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_if_it_has_released_nothing) {
