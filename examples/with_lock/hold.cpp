@@ -180,10 +180,11 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     bool acquired = false;
     try {
         acquired = acquire(lock, chosen, stop);
-    } catch (const std::system_error&) {
+    } catch (const std::system_error& trouble) {
         if (!stop.stop_requested()) {
+            complain(trouble); // first, because the undo may take long; if stderr blocks, the watchdog goes on with it
             undo_attempts(redis, chosen, signals);
-            throw;
+            return exit_code::trouble;
         }
     }
     if (!acquired && stop.stop_requested()) {

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 //
 // flock(1) for machines that share a Redis server: with_lock KEY -- COMMAND...
+#include "complain.hpp"
 #include "exit_code.hpp"
 #include "hold.hpp"
 #include "inspect.hpp"
@@ -10,19 +11,8 @@
 #include <csignal>
 #include <exception>
 #include <iostream>
-#include <string>
-#include <string_view>
 
 namespace {
-
-/// The library's advice about clusters is for programmers.
-std::string with_own_advice(std::string message) {
-    constexpr std::string_view advice =
-        "a cluster needs a cluster_connection, or redis+cluster:// for a distlock::mutex";
-    const auto at = message.rfind(advice);
-    return at == std::string::npos ? message
-                                   : message.replace(at, advice.size(), "with_lock does not support a cluster");
-}
 
 int run(int argc, char** argv) {
     const auto line = with_lock::parse(argc, argv);
@@ -32,7 +22,7 @@ int run(int argc, char** argv) {
     try {
         return line.chosen->inspect ? with_lock::inspect(*line.chosen) : with_lock::hold(*line.chosen);
     } catch (const std::exception& trouble) {
-        std::cerr << "with_lock: " << with_own_advice(trouble.what()) << '\n';
+        with_lock::complain(trouble);
         return with_lock::exit_code::trouble;
     }
 }

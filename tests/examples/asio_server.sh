@@ -2,7 +2,7 @@
 # Two servers serve one customer at the same time, and no visit gets lost.
 source "$(dirname "$0")/common.sh"
 
-start_server
+start_server_at_port
 cd "$folder"
 get() { # get <port> <path>: the answer
     exec 3<>"/dev/tcp/127.0.0.1/$1" && printf 'GET %s HTTP/1.0\r\n\r\n' "$2" >&3 && cat <&3

@@ -51,19 +51,27 @@ gone() { ! kill -0 "$1" 2>/dev/null; }
 
 cli() { redis-cli -s "$folder/socket" "$@"; }
 
-# start_server [<TLS option of redis-server>...]: a redis-server at $folder/socket and at $port. With options, it speaks TLS at $port.
+# A redis-server at $folder/socket. It has no port, where the clients of another test's dead server could find it.
 start_server() {
+    launch_server --port 0 || fail "no server: $(tail -n 1 "$folder/log")"
+}
+
+# start_server_at_port [<TLS option of redis-server>...]: it also listens at $port. With options, it speaks TLS there.
+start_server_at_port() {
     local tries listens=(--port)
     (($# == 0)) || listens=("$@" --port 0 --tls-port)
     for tries in {1..50}; do
         port=$((20000 + RANDOM % 12000))
-        redis-server --bind 127.0.0.1 "${listens[@]}" "$port" --unixsocket "$folder/socket" --dir "$folder" --save '' \
-            --logfile "$folder/log" >/dev/null &
-        server=$!
-        eventually answers_or_is_gone
-        ! gone "$server" || continue
-        return 0
+        ! launch_server "${listens[@]}" "$port" || return 0
     done
     fail "no server after $tries tries: $(tail -n 1 "$folder/log")"
+}
+
+# launch_server <option of redis-server>...: fails if the server ends at once.
+launch_server() {
+    redis-server --bind 127.0.0.1 "$@" --unixsocket "$folder/socket" --dir "$folder" --save '' --logfile "$folder/log" >/dev/null &
+    server=$!
+    eventually answers_or_is_gone
+    ! gone "$server"
 }
 answers_or_is_gone() { gone "$server" || [[ $(cli ping 2>/dev/null) == PONG ]]; }

@@ -6,7 +6,7 @@ in_readme=$(awk '/^```cpp$/ { inside = 1; next } inside && /^```$/ { exit } insi
 expect "README's program" "$in_readme" "$(tail -n +2 "$root/examples/hello.cpp")"
 
 # Its server is the one at port 6379, whatever that is here: so the program is built once more, for a server of the test's own.
-start_server
+start_server_at_port
 sed "s/127.0.0.1:6379/127.0.0.1:$port/" "$root/examples/hello.cpp" >"$folder/hello.cpp"
 ${CXX:-c++} -std=c++20 -I "$root/include" "$folder/hello.cpp" -o "$folder/hello" -lhiredis -pthread
 run "$folder/hello"

@@ -6,7 +6,7 @@ lines=$(awk '/^class own_transport/ { inside = 1 } inside { n++ } inside && /^};
     "$root/examples/own_transport.cpp")
 ((lines > 0 && lines < 60)) || fail "the class has <$lines> lines"
 
-start_server
+start_server_at_port
 run "$1" "$port"
 expect 'exit code' "$code" 0
 expect 'output' "$out$err" 'I have it. Do you get it? no

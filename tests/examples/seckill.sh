@@ -129,7 +129,7 @@ killed)
     eventually gone "$server_pid"
     ;;
 own_server)
-    start_server
+    start_server_at_port
     cli set mine precious >"$folder/set"
     run "$seckill" --url "unix://$folder/socket" --setting 6 --buyers 20 --requests 100 --stock 100
     expect 'exit code' "$code" 0

@@ -664,13 +664,14 @@ undo)
     [[ $(cli info server) != *redis_version:6* ]] || exit 77 # a pause holds up its logins too
     cli client pause 100000 write >"$folder/pause"
     start -n job -- true
-    eventually logins_over 2
-    kill -HUP "$pid"
-    eventually logins_over 3
-    kill -TERM "$pid" # a hang-up or a wrapper can send several
-    eventually logins_over 4
+    eventually there err
+    for signal in HUP TERM; do # a hang-up or a wrapper can send several
+        kill -"$signal" "$pid"
+        cli config resetstat >"$folder/pause"
+        eventually logins_over 0
+    done
     cli client unpause >"$folder/pause"
-    ends 'an undo that got TERM' 125
+    ends 'an undo that got TERM' 125 'no reply in time'
     [[ $(<"$folder/err") != *'may stay taken'* ]] || fail 'the undo was given up'
     lock_is_free || fail 'the lock is still taken'
 
@@ -685,6 +686,12 @@ undo)
     ends 'an undo that got Ctrl-C twice' 130
     expect_part 'its warning' "$(<"$folder/screen")" 'may stay taken'
     ! logins_over 5 || fail 'it went on with the undo'
+
+    # The undo goes on while nobody reads the error.
+    cli config resetstat >"$folder/pause"
+    block_stderr
+    start -n job -- true 8<&-
+    eventually logins_over 4
     ;;
 unnoticed)
     # The command has ended before anybody noticed.
@@ -791,7 +798,7 @@ tls)
     # One certificate serves as the authority, the server's and the client's.
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=test -addext subjectAltName=IP:127.0.0.1 \
         -out "$folder/own.pem" -keyout "$folder/own.key" 2>"$folder/err"
-    start_server --tls-cert-file "$folder/own.pem" --tls-key-file "$folder/own.key" --tls-ca-cert-file "$folder/own.pem"
+    start_server_at_port --tls-cert-file "$folder/own.pem" --tls-key-file "$folder/own.key" --tls-ca-cert-file "$folder/own.pem"
     export DISTLOCK_URL=rediss://127.0.0.1:$port
     run "$with_lock" --wait 1h --tls-cert "$folder/own.pem" --tls-key "$folder/own.key" job -- echo ran
     expect 'without the authority' "$code $out" '125 '
