@@ -171,8 +171,12 @@ command_line parse(int argc, char** argv) {
         app.parse(static_cast<int>(dashes - argv), argv);
     } catch (const CLI::Success& help) {
         return {std::nullopt, app.exit(help)};
-    } catch (const CLI::ExtrasError& more) {
-        return refuse(std::string{more.what()} + ". The command comes after KEY and --");
+    } catch (const CLI::ExtrasError&) { // its own message lists them backwards
+        std::string words;
+        for (const auto& each : app.remaining()) {
+            words += ' ' + each;
+        }
+        return refuse("not expected:" + words + ". The command comes after KEY and --");
     } catch (const CLI::ParseError& bad) {
         return refuse(bad.what());
     }
