@@ -129,12 +129,14 @@ inline endpoint parse_url(std::string_view url) {
         out.path = detail::percent_decoded(path);
     } else {
         const bool has_late_login = path.find('@') != path.npos || query.find('@') != query.npos;
-        if (authority.find(',') != authority.npos && !has_late_login) {
+        if (has_late_login && authority.find(':') != authority.npos) {
+            detail::refuse_url(detail::complaint_about_password);
+        }
+        if (authority.find(',') != authority.npos) {
             detail::refuse_url("it names several hosts, and only one is possible here");
         }
         if (const auto port = authority.rfind(':'); port != authority.npos && !authority.ends_with(']')) {
-            const auto* const bad_port =
-                has_late_login ? detail::complaint_about_password : "the port is not a number from 1 to 65535";
+            constexpr auto bad_port = "the port is not a number from 1 to 65535";
             out.port = detail::url_number<std::uint16_t>(authority.substr(port + 1), 65535, bad_port);
             if (out.port == 0) {
                 detail::refuse_url(bad_port);
