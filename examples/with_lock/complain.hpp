@@ -18,14 +18,18 @@ inline void complain(const options& about, const std::string& what) {
     std::cerr << "with_lock: lock \"" + about.key + "\" at " + server + ": " + what + '\n'; // in one piece
 }
 
-/// Writes an error to stderr. The library's advice about clusters is for programmers, so it is replaced.
+/// Writes an error to stderr. The library's advice about clusters and sentinels is for programmers, so it is replaced.
 inline void complain(const std::exception& trouble) {
-    constexpr std::string_view advice =
-        "a cluster needs a cluster_connection, or redis+cluster:// for a distlock::mutex";
     std::string message = trouble.what();
-    if (const auto at = message.rfind(advice); at != std::string::npos) {
-        message.replace(at, advice.size(), "with_lock does not support a cluster");
-    }
+    const auto replace = [&message](std::string_view advice, std::string_view ours) {
+        if (const auto at = message.rfind(advice); at != std::string::npos) {
+            message.replace(at, advice.size(), ours);
+        }
+    };
+    replace("a cluster needs a cluster_connection, or redis+cluster:// for a distlock::mutex",
+            "with_lock does not support a cluster");
+    replace("That needs a sentinel_connection, or redis+sentinel:// for a distlock::mutex",
+            "with_lock needs the master itself");
     std::cerr << "with_lock: " + message + '\n';
 }
 

@@ -667,6 +667,18 @@ TEST_F(Acquire, a_redirection_names_the_cure) {
         << lock.last_error();
 }
 
+TEST_F(Acquire, a_server_without_scripts_may_be_a_sentinel) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    const auto message_after = [&](const char* error) {
+        redis.expect(set(any())).answers(reply::error(error));
+        EXPECT_FALSE(lock.try_lock(ec));
+        return lock.last_error();
+    };
+    EXPECT_TRUE(message_after("ERR unknown command 'EVAL'").ends_with("or redis+sentinel:// for a distlock::mutex)"));
+    EXPECT_TRUE(message_after("ERR unknown command `EVAL`").ends_with("or redis+sentinel:// for a distlock::mutex)"));
+    EXPECT_TRUE(message_after("NOPERM no 'eval' for you").ends_with("for you"));
+}
+
 TEST_F(Acquire, a_key_of_another_type_is_an_error_and_not_an_endless_wait) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     const auto wrong_type = [this] {

@@ -838,6 +838,12 @@ cluster)
     run "$with_lock" --wait 1s job -- true
     expect 'exit code' "$code" 125
     expect_part 'message' "$err" 'MOVED 1 node:1 (with_lock does not support a cluster)'
+
+    echo >"$folder/sentinel.conf"
+    redis-server "$folder/sentinel.conf" --sentinel --bind 127.0.0.1 --port 0 --unixsocket "$folder/sentinel" >"$folder/log" &
+    eventually test -S "$folder/sentinel"
+    run "$with_lock" --url "unix://$folder/sentinel" job -- true
+    expect_part 'message at a sentinel' "$code $err" '(is this a sentinel? with_lock needs the master itself)'
     ;;
 refused)
     # A last try after an early error could find the lock busy, and pass for the whole wait.
