@@ -20,6 +20,7 @@ namespace distlock::protocol {
 // If KEYS contain fencing counters, the last argument is "fenced". A release, and readers that ask or extend, bring no counters.
 //
 // ask      {1, fence or 0}: we hold all locks. {0, ms, i}: the i-th lock is busy. Wait for a call there for up to `ms`, then ask again.
+//          {0, ms, 1, 'gap'}: it is our turn, but the lock stays free for `ms`, for clients that poll.
 // extend   1: extended, 0: the lease has expired, -1: somebody else holds the lock. With several locks: all are extended, or none.
 // adopt    {its remaining ms, fence or 0}: the lease lasts for the ttl at least. 0 and -1 as for extend.
 // release  1: it was ours and is free, or already the next client's. 0 and -1 as for extend. Also gives up a place in the line.
@@ -262,7 +263,7 @@ for i = 1, #KEYS, step do
       if is_new then call('pexpire', asked, 2500) end
       if yields then
         call('hset', asked, 'seen', '0 0 ') -- whoever takes the lock now overtakes us
-        return {0, 25, 1}
+        return {0, 25, 1, 'gap'}
       end
       last = waiter(-1) == token
       if not last then stay(1000) end
@@ -330,6 +331,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "05d1e183816d42c419166cd4c5fdc117fea3ee9a"};
+inline constexpr script line_script{line_text.text(), "96e98910430381f781b3fb729b5d7210391d90ab"};
 
 } // namespace distlock::protocol

@@ -163,9 +163,11 @@ protected:
         release(me);
         ASSERT_EQ(ask(other), 0);
         redis_.advance(1'100'000);
-        ask(me);
+        ASSERT_FALSE(protocol::queued::gives_way(run_line("ask", me, "60000")));
         release(other);
-        ASSERT_EQ(ask(me), 25);
+        const auto answer = run_line("ask", me, "60000");
+        ASSERT_TRUE(protocol::queued::gives_way(answer));
+        ASSERT_EQ(protocol::queued::ask_again_in(answer).count(), 25);
     }
     bool polls() { return simulated_.run({"SET", "k", "poller", "NX", "PX", "60000"}).is_status("OK"); }
 };

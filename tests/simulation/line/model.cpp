@@ -68,19 +68,19 @@ void line_model::admit(const std::string& asking) {
 
 std::optional<std::int64_t> line_model::ask(const question& q) {
     const bool is_alone = alone_ && find(q.token) == 1;
-    bool yields = false;
+    gives_way_ = false;
     const bool is_its_turn = (is_alone && left() <= 1000) ||
                              (holders_.empty() && q.limit == 1 && !line_.empty() && line_.front().token == q.token);
     if (is_its_turn && q.waits() && !q.several && (free_.value_or(-1) < 0 || now_ - *free_ > 1000)) {
-        yields = free_.value_or(-1) >= 0;
-        free_ = yields ? -now_ : now_;
+        gives_way_ = free_.value_or(-1) >= 0;
+        free_ = gives_way_ ? -now_ : now_;
         free_ends_ = now_ + 2500;
     }
     const auto may_enter = [&] {
         const bool is_full = !holders_.empty() && (alone_ || static_cast<std::int64_t>(holders_.size()) >= q.limit);
         return find(q.token) == 1 || (!is_full && line_.empty());
     };
-    if (yields) {
+    if (gives_way_) {
         holders_.clear();
     } else if (may_enter()) {
         if (find(q.token) == 1 && q.limit > 1) { // it was called, and others may join it
@@ -97,11 +97,11 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
         line_.push_back({now_us_ - q.waited_us, q.token, 0, q.limit, q.responds});
         std::ranges::sort(line_);
         const auto mine = std::ranges::find(line_, q.token, &place::token);
-        pause = yields || mine + 1 == line_.end() ? 200 : 1000;
+        pause = gives_way_ || mine + 1 == line_.end() ? 200 : 1000;
         mine->alive_until = now_ + pause + q.responds + 250;
         free_ends_ = now_ + 2500;
     }
-    if (yields) {
+    if (gives_way_) {
         return 25;
     }
     const bool is_last = pause == 200;

@@ -33,6 +33,8 @@ public:
 
     /// Returns how long to wait, or nullopt if the caller may take() the lock.
     std::optional<std::int64_t> ask(const question& q);
+    /// True if the last ask() has begun a gap for clients that poll.
+    bool gives_way() const { return gives_way_; }
     void take(const std::string& token, std::int64_t limit, std::int64_t ttl);
     /// Like take(), for a client that ignores the line.
     void overtake(const std::string& token, std::int64_t ttl);
@@ -83,6 +85,7 @@ private:
     std::optional<std::int64_t> free_; // the field of that name: negative after a gap for clients that poll
     std::int64_t free_ends_ = 0;
     bool is_overtaken_ = false;
+    bool gives_way_ = false;
 };
 
 } // namespace distlock::simulation

@@ -220,7 +220,9 @@ private:
                 if (lock.is_overtaken() && got.is_array()) {
                     pause = std::min(*pause, std::max<std::int64_t>(got.elements().at(1).as_integer(), 10));
                 }
-                expect("ask", shown(got), "[0 " + std::to_string(*pause) + ' ' + std::to_string(i + 1) + " ]");
+                expect("ask", shown(got),
+                       "[0 " + std::to_string(*pause) + ' ' + std::to_string(i + 1) +
+                           (lock.gives_way() ? " gap ]" : " ]"));
                 who.asked = step_;
                 who.called = 0;
                 who.alive = now_ / 1000 + *pause + q.responds;
