@@ -229,6 +229,11 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
             report(outcome, lock, chosen);
         }
     };
+    const auto dismiss_supervisor = [&] {
+        news.is_released = true;
+        command.tell(news);
+        return command.wait();
+    };
     if (last == last_word::not_run) {
         news.valid_until = distlock::lease_clock::time_point::max(); // a message that blocks needs no lock
         command.tell(news);
@@ -237,10 +242,16 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         } else {
             release_and_report();
         }
-        return command.wait();
+        return dismiss_supervisor();
     }
-    const int code = command.wait();
-    release_and_report();
+    int code = 0;
+    if (last == last_word::ended) {
+        release_and_report();
+        code = dismiss_supervisor();
+    } else {
+        code = command.wait(); // first, because it kills the command if the supervisor was killed
+        release_and_report();
+    }
     // Only now, because writing to stderr blocks if nobody reads it.
     if (command.was_killed()) {
         complain(chosen, "the process that watches over the command was killed, so the command is killed too");

@@ -22,14 +22,17 @@ struct message {
 
     distlock::lease_clock::time_point valid_until{};
     distlock::loss_reason lost = distlock::loss_reason::none;
+    /// The release is over, so the supervisor may end.
+    bool is_released = false;
     std::uint64_t fence = 0;
     /// Ends with a null. There is room for the longest owner label.
     std::array<char, 512> token{};
 };
 
-/// The one octet that may come back before the supervisor ends.
+/// The octet that may come back before the supervisor ends. Only the first one counts.
 enum class last_word : char {
     none,
+    ended,   ///< the command has ended; the supervisor stays until the lock is released
     gave_up, ///< it has ended the command because the lock was lost, or nearly so
     not_run, ///< the command could not be started, or a signal or the end of the lease came first
 };

@@ -52,9 +52,9 @@ of the ttl (5 s at most). To give a program more time, start it directly or with
 with_lock runs as two processes: if both get KILL or STOP, nobody is left to end what the command has
 started, and the lock stays taken until its ttl is over. "timeout -k" and "kill -9 %1" do that, because
 they signal the whole process group: write "timeout --foreground -k".
-If the first gets KILL while the command runs, the second ends the command and releases the lock. The
+If the first gets KILL, the second ends the command, if that still runs, and releases the lock. The
 caller does not wait for that, so a lock around this one may be released before the command has ended.
-KILL just before or after the command leaves the lock taken until its ttl is over. So may KILL while
+KILL just before the command starts leaves the lock taken until its ttl is over. So may KILL while
 the server does not answer for over 5 s, because the second process has to connect first.
 If the second gets KILL, the first kills all its children, also those that it has inherited by
 "exec with_lock". with_lock cannot end another user's processes: write

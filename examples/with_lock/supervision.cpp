@@ -60,13 +60,16 @@ int supervision::run() {
         }
         wait_for_news(1s); // no longer: poll()'s clock stands still while the machine sleeps, and the lease does not
     }
+    command_ = 0; // its number may be another process's by now
     const bool is_overdue = lease_clock::now() >= lease_.valid_until;
     const int code = WIFSIGNALED(status_) ? exit_code::signalled + WTERMSIG(status_) : WEXITSTATUS(status_);
-    if (WIFSIGNALED(status_) || has_got(SIGTERM) ||
+    if (orphaned_ || WIFSIGNALED(status_) || has_got(SIGTERM) ||
         (code > exit_code::signalled && has_got(code - exit_code::signalled))) {
         end_all(); // it was cut short, so its children may still be at work
     }
-    wake_parent();
+    if (!orphaned_) {
+        await_release();
+    }
     if (is_overdue) {
         complain(chosen_,
                  "it ran out while with_lock was suspended: if the command still ran, another one may have too");
@@ -187,6 +190,21 @@ void supervision::end_all() {
     terminal_.take_back();
     command_ = 0; // its number may be another process's by now
     wait_for_news(0s);
+    release_if_orphaned();
+}
+
+/// with_lock may still be killed before it has released the lock. Or it was killed already, and the HUP from its terminal has ended the command
+/// before the socket is closed.
+void supervision::await_release() {
+    say(last_word::ended, socket_);
+    wake_parent();
+    while (!orphaned_ && !lease_.is_released) {
+        receive();
+    }
+    release_if_orphaned();
+}
+
+void supervision::release_if_orphaned() const {
     if (orphaned_) {
         release_(lease_.token.data(), lease_clock::now() - started_at_);
     }

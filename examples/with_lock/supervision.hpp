@@ -43,6 +43,8 @@ private:
     const char* reason_to_end() const;
     void wait_for_news(duration longest);
     void end_all();
+    void await_release();
+    void release_if_orphaned() const;
 
     const options& chosen_;
     /// The command gets TERM when this much of the lease is left, and KILL after half of it.

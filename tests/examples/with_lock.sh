@@ -647,7 +647,16 @@ blip)
     ends 'a command whose release got TERM' 0
     lock_is_free || fail 'the lock is still taken after TERM'
 
-    # Nor does --min-hold count then for a command that could not be started. Its release needs PEXPIRE, and the grant does not.
+    # After KILL, the supervisor goes on with the release.
+    cli config resetstat >"$folder/reset"
+    start --ttl 1h job -- redis-cli -s "$folder/socket" config set min-replicas-to-write 1
+    eventually refused_often
+    kill -KILL "$pid"
+    ends 'a with_lock that was killed during its release' 137
+    cli config set min-replicas-to-write 0 >"$folder/set"
+    eventually lock_is_free
+
+    # --min-hold does not count for a late release of a command that could not be started. Its release needs PEXPIRE, and the grant does not.
     cli config resetstat >"$folder/reset"
     cli acl setuser default -pexpire >"$folder/set"
     start -n --min-hold 1h --ttl 1h job -- "$folder/no-such-command"
