@@ -55,7 +55,7 @@ void ask_all(const reply& answer) {
         expect(!range.master.host.empty(), "a master has a host");
     }
     detail::epoch_in(answer);
-    expect(!detail::replicas_in(answer) || answer.is_array(), "only an array lists replicas");
+    expect(!detail::is_promoting(answer) || answer.elements().size() > 1, "a state is a name and a value");
     if (const auto master = detail::master_in(answer)) {
         expect(answer.elements()[1].text().ends_with(std::to_string(master->port)),
                "the port is the one that the sentinel named");

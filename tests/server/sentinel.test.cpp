@@ -370,13 +370,16 @@ TEST(SentinelSlow, what_was_released_during_a_failover_is_free_at_the_next_maste
 
 TEST(SentinelSlow, a_program_that_ends_before_the_promoted_replica_is_named_leaves_no_key_there) {
     replicated_set set;
+    sentinel_connection earlier{set.urls(), "mymaster"};
+    redis_lock giver{earlier, "k", {.ttl = 1min, .replicas = 2}};
+    giver.lock();
+    auto old_master = set.master.connect_admin();
+    set.watcher(2).connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"}); // the others do not know of it yet
+    ASSERT_TRUE(eventually([&] { return old_master.command({"ROLE"}).elements().at(2).elements().size() < 2; }));
     {
         sentinel_connection redis{set.urls(), "mymaster"};
-        redis_lock lock{redis, "k", {.ttl = 1min, .replicas = 2}};
-        lock.lock();
-        auto old_master = set.master.connect_admin();
-        set.watcher(0).connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"});
-        ASSERT_TRUE(eventually([&] { return old_master.command({"ROLE"}).elements().at(2).elements().size() < 2; }));
+        redis_lock lock{redis, "k", {.ttl = 1min}};
+        ASSERT_TRUE(lock.adopt(giver.detach()));
         EXPECT_EQ(lock.release(), release_outcome::released);
     }
     ASSERT_TRUE(eventually([&] { return set.master_port() != set.master.port(); }, 60s));

@@ -1679,10 +1679,7 @@ TEST_F(ConversationOfThreads, a_forked_child_only_closes_a_stream_that_no_thread
 class ConversationWithSentinels : public Conversation {
 protected:
     ConversationWithSentinels() {
-        there.answer = [](const argv& words) { return words[0] == "ROLE" ? "*1\r\n$6\r\nmaster\r\n" : "+OK\r\n"; };
-        connect();
-    }
-    void connect() {
+        there.answer = [](const argv& words) { return words[0] == "ROLE" ? "*1\r\n$6\r\nmaster\r\n" : ":1\r\n"; };
         session to{{}, {}, std::make_shared<fake_source>(there)};
         to.find_by(
             [this](bool, lease_clock::time_point until, std::string& why, bool& is_refused) {
@@ -1695,7 +1692,7 @@ protected:
                 }
                 return master;
             },
-            "mymaster");
+            "mymaster", [this] { return is_promoted; });
         with = std::make_unique<talk>(std::move(to));
         open();
     }
@@ -1709,6 +1706,7 @@ protected:
     }
 
     std::optional<endpoint> master = endpoint{};
+    bool is_promoted = false; // a replica
     std::string refusal;
     std::function<void()> while_searching;
     int searches = 0;
@@ -1743,18 +1741,8 @@ TEST_F(ConversationWithSentinels, its_destructor_brings_all_old_releases_to_a_fa
     EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", key}), 200);
 }
 
-/// Has logged in at a master with one replica.
 class ConversationBeforeAFailover : public ConversationWithSentinels {
 protected:
-    ConversationBeforeAFailover() {
-        there.answer = [this](const argv& words) {
-            const auto listed = has_replica ? std::vector{reply::array({reply::string("h")})} : std::vector<reply>{};
-            return test::resp::encode(
-                words[0] == "ROLE" ? reply::array({reply::string("master"), reply::integer(0), reply::array(listed)})
-                                   : reply::integer(1));
-        };
-        connect();
-    }
     /// Returns how long the destructor takes, and how often the release was sent.
     std::pair<lease_clock::duration, std::ptrdiff_t> farewell() {
         const auto took = time_taken_by([&] { with.reset(); });
@@ -1771,12 +1759,10 @@ protected:
             }
         };
     }
-
-    bool has_replica = true;
 };
 
-TEST_F(ConversationBeforeAFailover, its_destructor_waits_until_the_sentinels_name_a_replica_that_has_left) {
-    has_replica = false;
+TEST_F(ConversationBeforeAFailover, its_destructor_waits_until_the_sentinels_name_the_promoted_replica) {
+    is_promoted = true;
     ASSERT_TRUE(wait(ask_to_release()));
     name_successor_at(in(1200ms));
     const auto [took, releases] = farewell();
@@ -1784,24 +1770,15 @@ TEST_F(ConversationBeforeAFailover, its_destructor_waits_until_the_sentinels_nam
     EXPECT_EQ(releases, 2);
 }
 
-TEST_F(ConversationBeforeAFailover, its_destructor_waits_for_two_seconds_if_that_replica_is_only_down) {
-    has_replica = false;
-    ASSERT_TRUE(wait(ask_to_release()));
-    EXPECT_EQ(farewell().first, 2s);
-}
-
-// A login at a new master comes before the replicas follow it, so that says nothing about the next failover.
-TEST_F(ConversationBeforeAFailover, a_later_login_does_not_forget_the_replica_even_at_another_master) {
-    has_replica = false;
-    master->port = 1;
-    with->drop(talk::any_stream);
+TEST_F(ConversationBeforeAFailover, its_destructor_waits_for_two_seconds_if_they_never_do) {
+    is_promoted = true;
     ASSERT_TRUE(wait(ask_to_release()));
     EXPECT_EQ(farewell().first, 2s);
 }
 
 // With min-replicas-to-write, until the other replicas follow it.
 TEST_F(ConversationBeforeAFailover, its_destructor_repeats_a_release_that_the_successor_refuses_at_first) {
-    has_replica = false;
+    is_promoted = true;
     ASSERT_TRUE(wait(ask_to_release()));
     name_successor_at(in(500ms));
     bool is_released = false;
@@ -1825,7 +1802,7 @@ TEST_F(ConversationBeforeAFailover, its_destructor_has_time_to_reach_a_successor
     EXPECT_EQ(farewell().second, 2);
 }
 
-TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_while_the_replica_is_there) {
+TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_if_no_replica_was_promoted) {
     ASSERT_TRUE(wait(ask_to_release()));
     EXPECT_EQ(farewell().first, 0s);
 }
@@ -1836,13 +1813,6 @@ TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_for_a_failover_
     ASSERT_TRUE(wait(ask_to_release()));
     ASSERT_EQ(with->failovers(), 1U);
     EXPECT_EQ(farewell().first, 0s);
-}
-
-TEST(ReplicasInARole, are_unknown_unless_a_master_lists_them) {
-    const auto word = reply::string("w");
-    EXPECT_EQ(replicas_in(reply::array({word, word, reply::array({word, word})})), 2U);
-    EXPECT_EQ(replicas_in(reply::array({word, word, reply::integer(6379)})), std::nullopt);
-    EXPECT_EQ(replicas_in(reply::array({word, reply::array({})})), std::nullopt);
 }
 
 TEST_F(ConversationBeforeAFailover, its_destructor_waits_for_a_slow_successor_to_answer) {
@@ -1857,14 +1827,8 @@ TEST_F(ConversationBeforeAFailover, its_destructor_waits_for_a_slow_successor_to
     EXPECT_GE(farewell().first, 1s);
 }
 
-TEST_F(ConversationWithSentinels, its_destructor_does_not_ask_a_master_for_replicas_that_it_never_had) {
-    ASSERT_TRUE(wait(ask_to_release()));
-    with.reset();
-    EXPECT_EQ(std::ranges::count(there.heard, argv{"ROLE"}), 1) << "in the login";
-}
-
 TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_if_it_has_released_nothing) {
-    has_replica = false;
+    is_promoted = true;
     EXPECT_EQ(farewell().first, 0s);
 }
 

@@ -789,5 +789,71 @@ TEST_P(DistantSentinels, a_grant_shows_later_short_waits_how_far_away_the_master
     EXPECT_TRUE(polls.try_lock_for(20ms, ec)) << polls.last_error();
 }
 
+/// A program that has released a lock at the old master, and ends.
+class SentinelsAtTheEnd : public DistantSentinels {
+protected:
+    SentinelsAtTheEnd() {
+        name(old_master, 1, sentinels);
+        for (const auto port : {old_master, new_master}) {
+            at[port].answer = [](const resp::argv& words) {
+                return words[0] == "ROLE" ? "*1\r\n$6\r\nmaster\r\n" : words[0] == "SET" ? "+OK\r\n" : ":1\r\n";
+            };
+        }
+        redis_lock<connection_type, retry::backoff, one_thread_clock> own{*ending, "k"};
+        own.lock();
+        own.release();
+    }
+    /// The last sentinel leads a failover, which is in this state.
+    void lead_failover(const char* state) {
+        sentinels[2].answer = [state, usual = sentinels[2].answer](const resp::argv& words) {
+            const auto details = reply::array({reply::string("config-epoch"), reply::string("1"),
+                                               reply::string("failover-state"), reply::string(state)});
+            return words[1] == "MASTER" ? resp::encode(details) : usual(words);
+        };
+    }
+    std::int64_t milliseconds_to_end() {
+        const auto begun = waiting_clock::now();
+        ending.reset();
+        return (waiting_clock::now() - begun) / 1ms;
+    }
+
+    std::optional<connection_type> ending{
+        std::in_place, std::vector<std::string>{"redis://s:1", "redis://s:2", "redis://s:3"}, "mymaster", options()};
+};
+INSTANTIATE_TEST_SUITE_P(RoundTrip, SentinelsAtTheEnd, ::testing::Values(0, 30, 150),
+                         ::testing::PrintToStringParamName());
+
+TEST_P(SentinelsAtTheEnd, it_waits_if_any_of_them_is_promoting_a_replica_even_behind_a_silent_one) {
+    lead_failover("wait_promotion");
+    sentinels[1].is_silent = true;
+    EXPECT_GE(milliseconds_to_end(), 2000);
+}
+
+TEST_P(SentinelsAtTheEnd, it_waits_if_any_of_them_knows_a_newer_master) {
+    name(new_master, 2, sentinels.subspan(2));
+    for (auto& each : sentinels.first(2)) {
+        each.round_trip = {};
+    }
+    const auto took = milliseconds_to_end();
+    EXPECT_TRUE(took >= 2000 || !at[new_master].heard.empty()) << took;
+}
+
+TEST_P(SentinelsAtTheEnd, it_does_not_wait_for_the_rest_of_a_failover_or_a_sentinel_that_is_out_of_date) {
+    lead_failover("reconf_slaves");
+    name(new_master, 0, sentinels.subspan(1, 1));
+    EXPECT_LE(milliseconds_to_end(), 6 * GetParam());
+}
+
+TEST_P(SentinelsAtTheEnd, a_silent_one_with_long_time_outs_costs_half_a_second) {
+    auto how = options();
+    how.sentinels.connect_timeout = how.sentinels.command_timeout = 1h;
+    ending.emplace(std::vector<std::string>{"redis://s:1", "redis://s:2"}, "mymaster", how);
+    redis_lock<connection_type, retry::backoff, one_thread_clock>{*ending, "k"}.lock();
+    sentinels[1].is_silent = true;
+    const auto took = milliseconds_to_end();
+    EXPECT_GE(took, 500);
+    EXPECT_LE(took, 510 + 2 * GetParam());
+}
+
 } // namespace
 } // namespace distlock::test
