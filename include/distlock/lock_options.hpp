@@ -30,7 +30,7 @@ struct lock_options {
     std::chrono::milliseconds max_hold = unlimited;
     /// Renews the lease while it is held (watchdog.hpp). It must outlive the lock. Null: the lease is not renewed.
     renewer* watchdog = nullptr;
-    /// The watchdog calls observer::endangered when only this much of the lease is left. 0: never. Choose less than
+    /// The watchdog calls observer::endangered when only this much of the lease is left. 0, or no watchdog: never. Choose less than
     /// two thirds of the ttl, because a healthy lease is renewed when that much is left.
     std::chrono::milliseconds danger_zone{0};
     /// Acquiring the lock succeeds only if this many replicas have it too (WAIT). Otherwise it is released again:

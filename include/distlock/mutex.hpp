@@ -125,7 +125,7 @@ struct mutex_options {
     std::chrono::milliseconds max_hold{0};
     /// Gives each lease a higher number than the one before; fence() returns it. All users of a key must use the same setting.
     bool fenced = false;
-    /// A label that `inspect()` and `redis-cli get <key>` show: up to 256 octets.
+    /// A label that `inspect()` and `redis-cli get <key>` show: up to 256 octets. It ends at the first null character.
     std::string owner{};
     /// Called when the lease is lost: from then on others can lock the mutex. Keep it short: no lock of the same server is renewed meanwhile.
     /// It may run inside a call on the mutex, such as owns_lock(), so it must not wait for anything that the caller holds.
