@@ -1690,9 +1690,11 @@ protected:
                 if (!master) {
                     waiting_clock::time = std::max(waiting_clock::time, until);
                 }
-                return master;
+                search_result found{master};
+                found.epoch = 1;
+                return found;
             },
-            "mymaster", [this] { return is_promoted; });
+            "mymaster", [this](std::uint64_t) { return is_promoted; });
         with = std::make_unique<talk>(std::move(to));
         open();
     }

@@ -811,6 +811,9 @@ protected:
             return words[1] == "MASTER" ? resp::encode(details) : usual(words);
         };
     }
+    std::ptrdiff_t releases_at(std::size_t port) const {
+        return std::ranges::count_if(at[port].heard, [](const resp::argv& words) { return words[0] != "ROLE"; });
+    }
     std::int64_t milliseconds_to_end() {
         const auto begun = waiting_clock::now();
         ending.reset();
@@ -829,13 +832,52 @@ TEST_P(SentinelsAtTheEnd, it_waits_if_any_of_them_is_promoting_a_replica_even_be
     EXPECT_GE(milliseconds_to_end(), 2000);
 }
 
+TEST_P(SentinelsAtTheEnd, it_waits_for_a_promotion_even_if_the_old_master_is_gone) {
+    lead_failover("wait_promotion");
+    at[old_master].is_closing = true;
+    at[old_master].connecting = stream::progress::failed;
+    waiting_clock::time += 10ms;
+    ending->ready(waiting_clock::now());
+    EXPECT_GE(milliseconds_to_end(), 2000);
+}
+
+TEST_P(SentinelsAtTheEnd, it_has_time_to_reach_a_far_master_after_the_old_one_has_closed_the_connection) {
+    name(new_master, 2, sentinels);
+    at[new_master].round_trip = 150ms;
+    at[old_master].is_closing = true;
+    waiting_clock::time += 11s;
+    ending->ready(waiting_clock::now());
+    EXPECT_LT(milliseconds_to_end(), 2000);
+    EXPECT_EQ(releases_at(new_master), 1);
+}
+
+// As in Valkey's coordinated failover.
+TEST_P(SentinelsAtTheEnd, its_only_release_goes_to_the_new_master_if_the_old_one_does_not_answer_it) {
+    ending.emplace(std::vector<std::string>{"redis://s:1", "redis://s:2"}, "mymaster", options());
+    {
+        redis_lock<connection_type, retry::backoff, one_thread_clock> own{*ending, "k"};
+        own.lock();
+        at[old_master].is_silent = true;
+    }
+    name(new_master, 2, sentinels);
+    EXPECT_LT(milliseconds_to_end(), 2000);
+    EXPECT_GE(releases_at(new_master), 1);
+}
+
+TEST_P(SentinelsAtTheEnd, it_asks_nobody_if_it_has_released_nothing) {
+    ending.emplace(std::vector<std::string>{"redis://s:1", "redis://s:2"}, "mymaster", options());
+    ending->ready(waiting_clock::now() + 5s);
+    lead_failover("wait_promotion");
+    EXPECT_EQ(milliseconds_to_end(), 0);
+}
+
 TEST_P(SentinelsAtTheEnd, it_waits_if_any_of_them_knows_a_newer_master) {
     name(new_master, 2, sentinels.subspan(2));
     for (auto& each : sentinels.first(2)) {
         each.round_trip = {};
     }
     const auto took = milliseconds_to_end();
-    EXPECT_TRUE(took >= 2000 || !at[new_master].heard.empty()) << took;
+    EXPECT_TRUE(took >= 2000 || releases_at(new_master) > 0) << took;
 }
 
 TEST_P(SentinelsAtTheEnd, it_does_not_wait_for_the_rest_of_a_failover_or_a_sentinel_that_is_out_of_date) {

@@ -34,6 +34,9 @@ public:
     /// How often that was so, after the first login.
     std::uint64_t failovers() const noexcept { return failovers_; }
 
+    /// That of the last login.
+    std::optional<std::uint64_t> epoch() const noexcept { return epoch_; }
+
     /// True if a check has found another master since the last login.
     bool is_leaving() const noexcept { return is_leaving_; }
 

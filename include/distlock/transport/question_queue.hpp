@@ -88,6 +88,17 @@ public:
 
     /// True if some releases were carried out that a next master may not know.
     bool has_kept() const noexcept { return !kept_.empty(); }
+    /// True if there is a release in any state.
+    bool has_releases() const noexcept {
+        const auto has_one = [](const question_type* each) {
+            while (each != nullptr && !each->is_release) {
+                each = each->next.get();
+            }
+            return each != nullptr;
+        };
+        return has_kept() || kept_.is_repeating() || !refused_.empty() || has_one(unsent_.first()) ||
+               has_one(asked_.first());
+    }
 
     /// Called after each login.
     void note_login(bool is_another_server, bool forbids_hashes) noexcept {
