@@ -313,6 +313,9 @@ std::shared_ptr<shared_server> open_sentinels(std::string url, const hiredis_opt
         detail::refuse_url("write a / in the password as %2F, and an @ in the master's name as %40");
     }
     const auto master = parse_url(sentinels.scheme + sentinels.login + "master" + sentinels.path.substr(name.size()));
+    if (name.size() < 2) {
+        detail::refuse_url("the master has no name: write redis+sentinel://host:port/name");
+    }
     how.master.user = master.user;
     how.master.password = master.password;
     how.master.database = master.database;
@@ -320,8 +323,8 @@ std::shared_ptr<shared_server> open_sentinels(std::string url, const hiredis_opt
     for (const auto& host : sentinels.hosts) {
         urls.push_back(sentinels.scheme + host + (has_colon(host) ? "" : ":26379"));
     }
-    std::shared_ptr<hiredis_connection> found = std::make_shared<sentinel_connection>(
-        urls, name.empty() ? name : detail::percent_decoded(name.substr(1)), std::move(how));
+    std::shared_ptr<hiredis_connection> found =
+        std::make_shared<sentinel_connection>(urls, detail::percent_decoded(name.substr(1)), std::move(how));
     return over(std::move(found));
 }
 
