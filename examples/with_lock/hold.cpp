@@ -72,8 +72,8 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
             return true;
         }
         if (!ec) {
-            complain(chosen, "this command is run by a with_lock with the same key: if they use one database, they may "
-                             "wait for ever");
+            complain(chosen, "DISTLOCK_KEY says that a with_lock with the same key has started this one: if that still "
+                             "runs and uses the same database, they may wait for ever");
         }
     }
     if (!chosen.wait) {
@@ -110,11 +110,11 @@ distlock::release_outcome release(Lock& lock, const options& chosen) {
 /// Prints the latest error of a release, and what has become of the lock.
 template <class Lock>
 void report_trouble(distlock::release_outcome outcome, const Lock& lock) {
-    using distlock::release_outcome;
+    // After a refused try, nobody can tell whether a later one has freed the key, or it has expired.
     std::cerr << "with_lock: release " + lock.last_error() +
-                     (outcome == release_outcome::unknown    ? ": the lock may stay taken until its ttl is over\n"
-                      : outcome == release_outcome::released ? ": a later try got through\n"
-                                                             : ": the lease is over by now\n");
+                     (outcome == distlock::release_outcome::unknown
+                          ? ": the lock may stay taken until its ttl is over\n"
+                          : ": the lease is over by now\n");
 }
 
 template <class Lock>

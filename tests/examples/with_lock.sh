@@ -545,7 +545,7 @@ renewed_unheard)
     cli config set min-replicas-to-write 0 >/dev/null
     ends 'a command whose renewals fail' 124
     lock_is_free || fail 'the key has stayed'
-    expect_part 'the message' "$(<"$folder/err")" 'a later try got through'
+    expect_part 'the message' "$(<"$folder/err")" 'the lease is over by now'
     ;;
 hidden)
     # With hidepid, /proc does not list a program that its user may run but not read.
