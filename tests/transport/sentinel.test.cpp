@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #include <distlock/sentinel.hpp>
 
+#include "support/in_a_fork.hpp"
 #include "transport/fake_server.hpp"
 
 #include <distlock/quorum.hpp>
@@ -851,6 +852,21 @@ TEST_P(SentinelsAtTheEnd, it_has_time_to_reach_a_far_master_after_the_old_one_ha
     EXPECT_EQ(releases_at(new_master), 1);
 }
 
+TEST_P(SentinelsAtTheEnd, a_forked_child_waits_for_a_promotion_too) {
+    const auto child = [&] {
+        redis_lock<connection_type, retry::backoff, one_thread_clock>{*ending, "k"}.lock();
+        lead_failover("wait_promotion");
+        return milliseconds_to_end() >= 2000 ? 0 : 1;
+    };
+    EXPECT_EQ(in_a_fork(child), 0);
+}
+
+// A far replica may be promoted before the release has reached it.
+TEST_P(SentinelsAtTheEnd, it_waits_for_a_failover_that_has_only_just_begun) {
+    lead_failover("wait_start");
+    EXPECT_GE(milliseconds_to_end(), 2000);
+}
+
 // As in Valkey's coordinated failover.
 TEST_P(SentinelsAtTheEnd, its_only_release_goes_to_the_new_master_if_the_old_one_does_not_answer_it) {
     ending.emplace(std::vector<std::string>{"redis://s:1", "redis://s:2"}, "mymaster", options());
@@ -881,7 +897,7 @@ TEST_P(SentinelsAtTheEnd, it_waits_if_any_of_them_knows_a_newer_master) {
 }
 
 TEST_P(SentinelsAtTheEnd, it_does_not_wait_for_the_rest_of_a_failover_or_a_sentinel_that_is_out_of_date) {
-    lead_failover("reconf_slaves");
+    lead_failover(GetParam() == 0 ? "update_config" : "reconf_slaves");
     name(new_master, 0, sentinels.subspan(1, 1));
     EXPECT_LE(milliseconds_to_end(), 6 * GetParam());
 }
