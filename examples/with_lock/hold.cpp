@@ -7,6 +7,7 @@
 #include "server.hpp"
 #include "signal_relay.hpp"
 #include "supervisor.hpp"
+#include "terminal.hpp"
 
 #include <distlock/distlock.hpp>
 
@@ -203,6 +204,8 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     const auto pause = [&] {
         return std::min<std::chrono::milliseconds>(chosen.ttl / 20, lock.remaining() > chosen.ttl / 2 ? 1s : 20ms);
     };
+    terminal screen; // the supervisor looks after it, unless that is killed
+    screen.remember();
     message news;
     lock.token().copy(news.token.data(), news.token.size() - 1);
     do {
@@ -244,14 +247,13 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         }
         return dismiss_supervisor();
     }
-    int code = 0;
     if (last == last_word::ended) {
         release_and_report();
-        code = dismiss_supervisor();
-    } else {
-        code = command.wait(); // first, because it kills the command if the supervisor was killed
-        release_and_report();
+        return dismiss_supervisor();
     }
+    const int code = command.wait(); // first, because it kills the command if the supervisor was killed
+    screen.take_back();
+    release_and_report();
     // Only now, because writing to stderr blocks if nobody reads it.
     if (command.was_killed()) {
         complain(chosen, "the process that watches over the command was killed, so the command is killed too");

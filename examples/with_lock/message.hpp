@@ -29,14 +29,22 @@ struct message {
     std::array<char, 512> token{};
 };
 
-/// The octet that may come back before the supervisor ends. Only the first one counts.
-enum class last_word : char {
+/// What may come back before the supervisor ends. Only the first one counts.
+enum class last_word {
     none,
     ended,   ///< the command has ended; the supervisor stays until the lock is released
     gave_up, ///< it has ended the command because the lock was lost, or nearly so
     not_run, ///< the command could not be started, or a signal or the end of the lease came first
 };
 
-inline void say(last_word word, int socket) { send(socket, &word, sizeof word, MSG_NOSIGNAL); }
+struct farewell {
+    last_word word = last_word::none;
+    int exit_code = 0; ///< with `ended`
+};
+
+inline void say(last_word word, int socket, int exit_code = 0) {
+    const farewell said{word, exit_code};
+    send(socket, &said, sizeof said, MSG_NOSIGNAL);
+}
 
 } // namespace with_lock

@@ -55,10 +55,10 @@ started, and the lock stays taken until its ttl is over. "timeout -k" and "kill 
 they signal the whole process group: write "timeout --foreground -k".
 If the first gets KILL, the second ends the command, if that still runs, and releases the lock. The
 caller does not wait for that, so a lock around this one may be released before the command has ended.
-KILL just before the command starts leaves the lock taken until its ttl is over. So may KILL while
-the server does not answer for over 5 s, because the second process has to connect first.
-If the second gets KILL, the first kills all its children, also those that it has inherited by
-"exec with_lock". with_lock cannot end another user's processes: write
+KILL or Ctrl-Z while the grant is on its way leaves the lock taken until its ttl is over. So may KILL
+while the server does not answer for over 5 s, because the second process has to connect first.
+If the second gets KILL while the command runs, the first kills all its children, also those that it
+has inherited by "exec with_lock". with_lock cannot end another user's processes: write
 "sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
 Send TERM to the first process: the second, which is the command's parent, ignores it.
 

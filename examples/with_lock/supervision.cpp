@@ -68,7 +68,7 @@ int supervision::run() {
         end_all(); // it was cut short, so its children may still be at work
     }
     if (!orphaned_) {
-        await_release();
+        await_release(code);
     }
     if (is_overdue) {
         complain(chosen_,
@@ -195,11 +195,15 @@ void supervision::end_all() {
 
 /// with_lock may still be killed before it has released the lock. Or it was killed already, and the HUP from its terminal has ended the command
 /// before the socket is closed.
-void supervision::await_release() {
-    say(last_word::ended, socket_);
-    wake_parent();
+void supervision::await_release(int code) {
+    constexpr int between_wakings_ms = 100;
+    say(last_word::ended, socket_, code);
     while (!orphaned_ && !lease_.is_released) {
-        receive();
+        wake_parent();
+        pollfd news{socket_, POLLIN, 0};
+        if (poll(&news, 1, between_wakings_ms) > 0) {
+            receive();
+        }
     }
     release_if_orphaned();
 }

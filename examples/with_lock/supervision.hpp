@@ -43,7 +43,7 @@ private:
     const char* reason_to_end() const;
     void wait_for_news(duration longest);
     void end_all();
-    void await_release();
+    void await_release(int code);
     void release_if_orphaned() const;
 
     const options& chosen_;

@@ -86,13 +86,12 @@ bool supervisor::ends_within(std::chrono::milliseconds time) const {
     return poll(&end, 1, static_cast<int>(time.count())) > 0;
 }
 
-last_word supervisor::read_last_word() const {
-    auto word = last_word::none;
-    const auto read = [&] { return recv(socket_, &word, sizeof word, MSG_DONTWAIT) > 0; };
+last_word supervisor::read_last_word() {
+    const auto read = [&] { return recv(socket_, &said_, sizeof said_, MSG_DONTWAIT) > 0; };
     if (!read()) {
         read(); // if it has left a message of ours unread, ECONNRESET comes first
     }
-    return word;
+    return said_.word;
 }
 
 int supervisor::wait() {
@@ -100,6 +99,9 @@ int supervisor::wait() {
     has_ended_ = true;
     if (WIFEXITED(status)) {
         return WEXITSTATUS(status);
+    }
+    if (said_.word == last_word::ended) {
+        return said_.exit_code;
     }
     const auto spared_until = distlock::lease_clock::now() + time_to_release;
     while (has_children()) {

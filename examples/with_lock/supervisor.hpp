@@ -28,15 +28,16 @@ public:
     /// Returns false if the supervisor has not ended within this time.
     bool ends_within(std::chrono::milliseconds time) const;
     /// To be called once, after ends_within() has returned true.
-    last_word read_last_word() const;
+    last_word read_last_word();
     /// Waits for its end. Returns the exit code: the command's or one of ours.
     int wait();
-    /// After wait(): true if somebody has killed it. Then wait() has killed the command.
+    /// After wait(): true if somebody has killed it before the command was over. Then wait() has killed the command.
     bool was_killed() const { return was_killed_; }
 
 private:
     int socket_ = -1;
     pid_t process_ = -1;
+    farewell said_;
     bool has_ended_ = false;
     bool was_killed_ = false;
 };

@@ -656,6 +656,19 @@ blip)
     cli config set min-replicas-to-write 0 >"$folder/set"
     eventually lock_is_free
 
+    # Neither a suspension nor the supervisor's death changes the release, the exit code, or what the command has left running.
+    for victim in first second; do
+        cli config resetstat >"$folder/reset"
+        start --ttl 1h job -- sh -c "sleep 30 & echo \$! >'$folder/left'; redis-cli -s '$folder/socket' config set min-replicas-to-write 1; exit 7"
+        eventually refused_often
+        find_second
+        if [[ $victim == first ]]; then kill -STOP "$pid"; else kill -KILL "$second"; fi
+        cli config set min-replicas-to-write 0 >"$folder/set"
+        eventually lock_is_free
+        ends "a with_lock whose $victim process got a signal during the release" 7
+        kill "$(<"$folder/left")" || fail 'what the command had left running was ended'
+    done
+
     # --min-hold does not count for a late release of a command that could not be started. Its release needs PEXPIRE, and the grant does not.
     cli config resetstat >"$folder/reset"
     cli acl setuser default -pexpire >"$folder/set"
@@ -740,16 +753,18 @@ terminal)
     rm "$folder/keys" "$folder/begun"
 
     # An interactive shell takes the terminal for itself. The script gets it back, with its echo, when that shell is killed.
-    open_terminal "sh -c \"'$with_lock' --ttl 2s job -- bash --norc -i; stty -a >'$folder/modes'; read line; exit \\\$line\""
-    echo "echo >'$folder/shell'" >&9
-    eventually there shell
-    cli del job >/dev/null
-    eventually there modes
-    expect_part 'the modes of the terminal' "$(<"$folder/modes")" ' echo '
-    echo 7 >&9
-    ends 'a script that reads after a lost lock' 7
-    exec 9>&-
-    rm "$folder/keys"
+    for lost in lock supervisor; do
+        open_terminal "sh -c \"'$with_lock' --ttl 2s job -- bash --norc -i; stty -a >'$folder/modes'; read line; exit \\\$line\""
+        echo "echo \$PPID >'$folder/shell'" >&9
+        eventually there shell
+        if [[ $lost == lock ]]; then cli del job >/dev/null; else kill -KILL "$(<"$folder/shell")"; fi
+        eventually there modes
+        expect_part 'the modes of the terminal' "$(<"$folder/modes")" ' echo '
+        echo 7 >&9
+        ends "a script that reads after a lost $lost" 7
+        exec 9>&-
+        rm "$folder/keys" "$folder/shell" "$folder/modes"
+    done
 
     # A script stops at Ctrl-C, as without with_lock.
     open_terminal "bash -c '\"\$@\"; echo >$folder/went_on' - '$with_lock' job -- ${sleeper[*]@Q}"
