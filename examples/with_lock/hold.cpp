@@ -131,6 +131,12 @@ void report(distlock::release_outcome outcome, const Lock& lock, const options& 
     }
 }
 
+/// Called when only the undo is left to do. A suspension would leave the lock taken.
+void stay_awake() {
+    std::signal(SIGTSTP, SIG_IGN);
+    std::signal(SIGTTOU, SIG_IGN); // with "stty tostop", a message from the background brings it
+}
+
 /// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives. Only a second
 /// Ctrl-C ends the wait for that: a service that is stopped should not leave its lock taken.
 void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_relay& signals) {
@@ -183,12 +189,14 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         acquired = acquire(lock, chosen, stop);
     } catch (const std::system_error& trouble) {
         if (!stop.stop_requested()) {
+            stay_awake();
             complain(trouble); // first, because the undo may take long; if stderr blocks, the watchdog goes on with it
             undo_attempts(redis, chosen, signals);
             return exit_code::trouble;
         }
     }
     if (!acquired && stop.stop_requested()) {
+        stay_awake();
         undo_attempts(redis, chosen, signals);
         return command.wait(); // after a signal the supervisor has the exit code
     }

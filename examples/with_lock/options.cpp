@@ -55,6 +55,7 @@ started, and the lock stays taken until its ttl is over. "timeout -k" and "kill 
 they signal the whole process group: write "timeout --foreground -k".
 If the first gets KILL, the second ends the command, if that still runs, and releases the lock. The
 caller does not wait for that, so a lock around this one may be released before the command has ended.
+(If the command is an interactive shell, the calling shell may lose its terminal then, and exit.)
 KILL or Ctrl-Z while the grant is on its way leaves the lock taken until its ttl is over. So may KILL
 while the server does not answer for over 5 s, because the second process has to connect first.
 If the second gets KILL while the command runs, the first kills all its children, also those that it

@@ -44,6 +44,7 @@ pid_t start(std::vector<std::string> command, const lock_environment& lock, cons
     execvp(arguments[0], arguments.data());
     const int why = errno;
     std::signal(SIGPIPE, SIG_IGN);   // nobody may read stderr any more
+    std::signal(SIGTTOU, SIG_IGN);   // with "stty tostop", the message would suspend with_lock before its release
     say(last_word::not_run, socket); // first, because writing to stderr blocks if nobody reads it
     std::cerr << "with_lock: " + command[0] + ": " + std::generic_category().message(why) + '\n';
     _exit(why == ENOENT ? exit_code::not_found : exit_code::cannot_run);

@@ -708,6 +708,19 @@ undo)
     ends 'an undo that got Ctrl-C twice' 130
     expect_part 'its warning' "$(<"$folder/screen")" 'may stay taken'
     ! logins_over 5 || fail 'it went on with the undo'
+    exec 9>&-
+    rm "$folder/keys"
+
+    # Ctrl-Z does not suspend it.
+    open_terminal 'bash --norc -i'
+    echo "'$with_lock' -n job -- true 2>'$folder/error'; exit" >&9
+    eventually there error
+    printf '\032' >&9
+    cli config resetstat >"$folder/pause"
+    eventually logins_over 1
+    cli client unpause >"$folder/pause"
+    ends 'an undo that got Ctrl-Z' 125
+    cli client pause 100000 write >"$folder/pause"
 
     # The undo goes on while nobody reads the error.
     cli config resetstat >"$folder/pause"
@@ -795,6 +808,12 @@ KEYS
     eventually ended
     has_exited() { echo jobs >&9 && grep -q 'Exit 124' "$folder/screen"; } # without fg
     eventually has_exited
+
+    # In the background, a message does not suspend it before the release.
+    echo "stty tostop; '$with_lock' --ttl 1h job -- '$folder/no-such-command' &" >&9
+    has_given_up() { echo jobs >&9 && grep -q 'Exit 127' "$folder/screen"; }
+    eventually has_given_up
+    lock_is_free || fail 'the lock is still taken after a message in the background'
     echo exit >&9
     ;;
 installed)
