@@ -914,5 +914,23 @@ TEST(QuestionChain, counts_those_that_it_takes_over_from_another) {
     EXPECT_EQ(others.size(), 0U); // NOLINT(bugprone-use-after-move): the queue uses it again
 }
 
+TEST_F(QuestionQueueOfASet, knows_of_a_release_in_each_state) {
+    ask({"PING"});
+    EXPECT_FALSE(all.has_releases());
+    release();
+    EXPECT_TRUE(all.has_releases()) << "not sent";
+    send();
+    EXPECT_TRUE(all.has_releases()) << "sent";
+    hear(reply::status("PONG"));
+    hear(reply::error("NOREPLICAS"));
+    EXPECT_TRUE(all.has_releases()) << "refused";
+    all.repeat_all_refused();
+    send();
+    hear(reply::integer(1));
+    EXPECT_TRUE(all.has_releases()) << "kept";
+    all.note_login(true, false);
+    EXPECT_TRUE(all.has_releases()) << "to be repeated";
+}
+
 } // namespace
 } // namespace distlock::detail

@@ -869,7 +869,9 @@ TEST_P(SentinelsAtTheEnd, it_waits_for_a_failover_that_has_only_just_begun) {
 
 // As in Valkey's coordinated failover.
 TEST_P(SentinelsAtTheEnd, its_only_release_goes_to_the_new_master_if_the_old_one_does_not_answer_it) {
-    ending.emplace(std::vector<std::string>{"redis://s:1", "redis://s:2"}, "mymaster", options());
+    auto how = options();
+    how.master.command_timeout = 1h;
+    ending.emplace(std::vector<std::string>{"redis://s:1", "redis://s:2"}, "mymaster", how);
     {
         redis_lock<connection_type, retry::backoff, one_thread_clock> own{*ending, "k"};
         own.lock();
@@ -882,7 +884,9 @@ TEST_P(SentinelsAtTheEnd, its_only_release_goes_to_the_new_master_if_the_old_one
 
 TEST_P(SentinelsAtTheEnd, it_asks_nobody_if_it_has_released_nothing) {
     ending.emplace(std::vector<std::string>{"redis://s:1", "redis://s:2"}, "mymaster", options());
-    ending->ready(waiting_clock::now() + 5s);
+    std::error_code ec;
+    ending->execute(std::array<std::string_view, 1>{"PING"}, waiting_clock::now() + 5s, ec);
+    ASSERT_FALSE(ec);
     lead_failover("wait_promotion");
     EXPECT_EQ(milliseconds_to_end(), 0);
 }
