@@ -891,13 +891,19 @@ TEST_P(SentinelsAtTheEnd, it_asks_nobody_if_it_has_released_nothing) {
     EXPECT_EQ(milliseconds_to_end(), 0);
 }
 
-TEST_P(SentinelsAtTheEnd, it_waits_if_any_of_them_knows_a_newer_master) {
-    name(new_master, 2, sentinels.subspan(2));
+TEST_P(SentinelsAtTheEnd, it_follows_the_one_that_knows_a_newer_master_although_near_ones_are_out_of_date) {
+    lead_failover("wait_promotion");
+    sentinels[2].answer = [named_at = waiting_clock::now() + 700ms,
+                           early = sentinels[2].answer](const resp::argv& words) {
+        std::array<distant_server, 1> later;
+        name(new_master, 2, later);
+        return waiting_clock::now() < named_at ? early(words) : later[0].answer(words);
+    };
     for (auto& each : sentinels.first(2)) {
         each.round_trip = {};
     }
-    const auto took = milliseconds_to_end();
-    EXPECT_TRUE(took >= 2000 || releases_at(new_master) > 0) << took;
+    EXPECT_LT(milliseconds_to_end(), 2000);
+    EXPECT_EQ(releases_at(new_master), 1);
 }
 
 TEST_P(SentinelsAtTheEnd, it_does_not_wait_for_the_rest_of_a_failover_or_a_sentinel_that_is_out_of_date) {
