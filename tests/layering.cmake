@@ -12,7 +12,7 @@ cmake_minimum_required(VERSION 3.22)
 set(words clock connection endpoint error lock_options observer outcome reply retry)
 # Only these may name such a library, and no other header may include them.
 set(libraries hiredis openssl redis_plus_plus asio)
-set(hiredis "^(asio|asio/pool|asio/server|asio/work|hiredis|hiredis_ref|redis_plus_plus|sentinel|cluster|pool|compiled|transport/(hiredis_.+|recent_releases|session|master_check|conversation|connections|borrower|cluster_.+))$")
+set(hiredis "^(asio|asio/pool|asio/server|asio/work|hiredis|hiredis_ref|redis_plus_plus|sentinel|cluster|pool|compiled|transport/(hiredis_.+|recent_releases|session|master_check|master_search|inquiry|conversation|connections|borrower|cluster_.+))$")
 set(redis_plus_plus "^redis_plus_plus$")
 set(openssl "^(openssl|transport/openssl_.+)$")
 set(asio "^(asio|asio/.+)$")

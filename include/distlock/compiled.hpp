@@ -34,7 +34,7 @@ namespace detail {
 using usual_acquirer = acquirer<protocol::queued, pool<>, retry::backoff, lease_clock>;
 DISTLOCK_TEMPLATE class conversation<lease_clock>;
 DISTLOCK_TEMPLATE class connections<lease_clock>;
-DISTLOCK_TEMPLATE class server_access<lease_clock>;
+DISTLOCK_TEMPLATE struct server_access<lease_clock>;
 DISTLOCK_TEMPLATE class borrower<lease_clock>;
 DISTLOCK_TEMPLATE class direct_use<hiredis_connection::borrower, lease_clock>;
 DISTLOCK_TEMPLATE class lease<protocol::queued, pool<>, lease_clock>;

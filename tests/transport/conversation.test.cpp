@@ -1694,7 +1694,7 @@ protected:
                 found.epoch = 1;
                 return found;
             },
-            "mymaster", [this](std::uint64_t) { return is_promoted; });
+            "mymaster", [this](std::uint64_t, auto) { return is_promoted; });
         with = std::make_unique<talk>(std::move(to));
         open();
     }

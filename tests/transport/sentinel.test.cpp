@@ -861,6 +861,44 @@ TEST_P(SentinelsAtTheEnd, a_forked_child_waits_for_a_promotion_too) {
     EXPECT_EQ(in_a_fork(child), 0);
 }
 
+// As a child does with its parent's watchdog.
+TEST_P(SentinelsAtTheEnd, a_forked_child_waits_even_if_it_never_destroys_an_inherited_user_of_the_connection) {
+    const connection_type::borrower abandoned{*ending};
+    const auto child = [&] {
+        redis_lock<connection_type, retry::backoff, one_thread_clock>{*ending, "k"}.lock();
+        lead_failover("wait_promotion");
+        return milliseconds_to_end() >= 2000 ? 0 : 1;
+    };
+    EXPECT_EQ(in_a_fork(child), 0);
+}
+
+TEST_P(SentinelsAtTheEnd, it_asks_again_if_the_answer_of_the_one_that_leads_is_late_or_lost) {
+    lead_failover("wait_promotion");
+    sentinels[2].round_trip = {};
+    sentinels[2].answer = [this, usual = sentinels[2].answer](const resp::argv& words) {
+        return sentinels[2].streams == 1 ? std::string{} : usual(words);
+    };
+    EXPECT_GE(milliseconds_to_end(), 2000);
+}
+
+TEST_P(SentinelsAtTheEnd, one_that_is_down_costs_no_time) {
+    sentinels[2].round_trip = {};
+    sentinels[2].connecting = stream::progress::failed;
+    EXPECT_LE(milliseconds_to_end(), 6 * GetParam());
+}
+
+TEST_P(SentinelsAtTheEnd, a_promotion_that_never_ends_costs_two_seconds_even_if_all_fall_silent) {
+    lead_failover("wait_promotion");
+    sentinels[2].round_trip = {};
+    sentinels[2].answer = [this, usual = sentinels[2].answer](const resp::argv& words) {
+        sentinels[0].is_silent = sentinels[1].is_silent = true;
+        return sentinels[2].heard.size() > 2 ? std::string{} : usual(words);
+    };
+    const auto took = milliseconds_to_end();
+    EXPECT_GE(took, 2000);
+    EXPECT_LE(took, 2200); // the first question comes on top
+}
+
 // A far replica may be promoted before the release has reached it.
 TEST_P(SentinelsAtTheEnd, it_waits_for_a_failover_that_has_only_just_begun) {
     lead_failover("wait_start");

@@ -11,7 +11,7 @@
 namespace distlock::detail {
 
 /// Holds an object that a forked child cannot use, because the parent's threads do not exist there, and mutexes that they held stay locked.
-/// The child makes a new object when it first calls get().
+/// The child makes a new object when it first asks for it. It never destroys its parent's, which a thread may have been using during the fork.
 template <class T>
 class per_process {
 public:
@@ -19,44 +19,71 @@ public:
 
     explicit per_process(maker make)
         : make_{std::move(make)}
-        , current_{new entry{make_()}} {}
+        , current_{new entry{new_object(), true}} {}
     per_process(const per_process&) = delete;
     per_process& operator=(const per_process&) = delete;
-    /// A child does not destroy its parent's object, because a thread of the parent may have been using it during the fork.
-    ~per_process() {
-        if (const std::unique_ptr<entry> mine{current_.load()}; !mine->is_ours()) {
-            static_cast<void>(mine->object.release());
+    ~per_process() { delete current_.load(); }
+
+    /// Not after let_go().
+    T& get() {
+        const auto* const found = current_.load();
+        return found->process.is_current() ? *found->kept : *share();
+    }
+
+    /// Returns the object of this process, and keeps it alive. A share that a child has inherited does not keep the child's object: the child may
+    /// have to abandon whatever holds that share.
+    std::shared_ptr<T> share() {
+        for (auto* found = current_.load();;) {
+            auto old = found->object.lock();
+            if (old && found->process.is_current()) {
+                return old;
+            }
+            auto made = new_object();
+            if constexpr (requires { made->inherit(*old); }) {
+                if (old) {
+                    made->inherit(*old);
+                }
+            }
+            auto fresh = std::make_unique<entry>(made, is_kept_.load());
+            if (current_.compare_exchange_strong(found, fresh.get())) { // the old entry stays: others may be reading it
+                static_cast<void>(fresh.release());
+                if constexpr (requires { old->leave_to_parent(); }) {
+                    if (old) {
+                        old->leave_to_parent();
+                    }
+                }
+                return made;
+            }
         }
     }
 
-    T& get() {
-        auto* found = current_.load();
-        if (!found->is_ours()) {
-            auto fresh = std::make_unique<entry>(make_());
-            if constexpr (requires { fresh->object->inherit(*found->object); }) {
-                fresh->object->inherit(*found->object);
-            }
-            if (auto* const parents = found; current_.compare_exchange_strong(found, fresh.get())) {
-                found = fresh.release();
-                if constexpr (requires { parents->object->leave_to_parent(); }) {
-                    parents->object->leave_to_parent();
-                }
-            } // else another thread of this process was faster
-        }
-        return *found->object;
+    /// From now on, the object only lives for as long as this process has a share of it.
+    void let_go() noexcept {
+        is_kept_ = false;
+        current_.load()->kept.reset();
     }
 
 private:
     struct entry {
-        explicit entry(std::unique_ptr<T> made) noexcept
-            : object{std::move(made)} {}
-        bool is_ours() const noexcept { return process.is_current(); }
+        entry(const std::shared_ptr<T>& made, bool is_kept) noexcept
+            : object{made}
+            , kept{is_kept ? made : nullptr} {}
 
-        std::unique_ptr<T> object;
+        const std::weak_ptr<T> object;
+        std::shared_ptr<T> kept;
         process_mark process{};
     };
 
+    std::shared_ptr<T> new_object() const {
+        return {make_().release(), [process = process_mark{}](T* made) {
+                    if (process.is_current()) {
+                        delete made;
+                    }
+                }};
+    }
+
     maker make_;
+    std::atomic<bool> is_kept_{true};
     std::atomic<entry*> current_;
 };
 

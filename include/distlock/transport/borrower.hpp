@@ -402,13 +402,14 @@ private:
     /// The connections of this process. A forked child first forgets what belongs to its parent.
     connections<Clock>& here() {
         if (!process_.is_current()) {
+            here_ = of_->by_process.share();
             bell_ = std::make_shared<sleeper<Clock>>();
             posted_.clear(); // the parent has sent these
             spare_.clear();
             unfinished_.reset();
             process_.renew();
         }
-        return of_->here();
+        return *here_;
     }
     conversation<Clock>& common() { return here().common; }
 
@@ -575,6 +576,7 @@ private:
     }
 
     const access of_;
+    std::shared_ptr<connections<Clock>> here_ = of_->by_process.share();
     process_mark process_{}; // the process that has used this object last
     bool is_asking_ = false;
     bool was_sent_ = true;

@@ -4,6 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/detail/crowds.hpp"
 #include "distlock/detail/exchange_time.hpp"
+#include "distlock/detail/fork.hpp"
 #include "distlock/detail/per_process.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/server_errors.hpp"
@@ -277,14 +278,15 @@ private:
 
     /// The cluster as this process knows it. A forked child first forgets what belongs to its parent.
     cluster_nodes<Clock>& here() {
-        auto& found = of_->get();
-        if (std::exchange(nodes_, &found) != &found) {
+        if (!process_.is_current()) {
+            here_ = of_->share();
             servers_.clear(); // they belong to the parent
             posted_.clear();
             last_ = nullptr;
             moves_.clear();
+            process_.renew();
         }
-        return found;
+        return *here_;
     }
     server& at(const node& which) {
         for (auto& [its, to] : servers_) {
@@ -432,7 +434,8 @@ private:
     }
 
     const std::shared_ptr<nodes> of_;
-    cluster_nodes<Clock>* nodes_ = nullptr;
+    std::shared_ptr<cluster_nodes<Clock>> here_ = of_->share();
+    process_mark process_{};                                               // the process that has used this object last
     std::vector<std::pair<const node*, std::unique_ptr<server>>> servers_; // that were used so far
     std::deque<question> posted_;                                          // sent, but their replies were not received
     std::uint64_t sent_ = 0;

@@ -127,18 +127,16 @@ private:
     std::atomic<std::uint64_t> common_streams_{0}; // at the last call of take()
 };
 
-/// A server, and the connections that this process has to it. Locks share it, so it is destroyed with the last of them.
+/// A server, and the connections that this process has to it. Locks share both, so they are destroyed with the last of them.
 template <threading_clock Clock>
-class server_access {
-public:
+struct server_access {
     explicit server_access(session how)
         : to{std::move(how)} {}
 
-    const session to; ///< how to reach it; never connected itself
-    connections<Clock>& here() { return here_.get(); }
+    connections<Clock>& here() { return by_process.get(); }
 
-private:
-    per_process<connections<Clock>> here_{[this] { return std::make_unique<connections<Clock>>(to); }};
+    const session to; ///< how to reach it; never connected itself
+    per_process<connections<Clock>> by_process{[this] { return std::make_unique<connections<Clock>>(to); }};
 };
 
 } // namespace distlock::detail

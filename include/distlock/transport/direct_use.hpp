@@ -22,15 +22,7 @@ struct last_call {
     static last_call& of_this_thread() { return per_thread<last_call>(); }
 };
 
-/// Returns a pointer to the same object that does not keep it alive.
-template <class T>
-std::shared_ptr<T> without_a_share(const std::shared_ptr<T>& owner) noexcept {
-    return {std::shared_ptr<T>{}, owner.get()};
-}
-
 /// For commands that a program sends over a connection directly, without a lock. Its threads take turns with one borrower.
-///
-/// A forked child never destroys its parent's borrower. So that must not own the connections, or the child's last releases would not be waited for.
 template <class Borrower, threading_clock Clock>
 class direct_use {
 public:
