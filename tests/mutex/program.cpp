@@ -406,6 +406,25 @@ void a_forked_child_goes_on(distlock::server& redis) {
     EXPECT(in_a_child([&] { const guard now{shared}; }) == 0);
 }
 
+/// That is also when they wait for the last releases.
+void a_forked_child_closes_its_connections(const std::string& url) {
+    const auto lowest_free_descriptor = [] {
+        const int found = ::dup(STDERR_FILENO);
+        ::close(found);
+        return found;
+    };
+    std::unique_ptr<distlock::server> redis{new distlock::server{url}};
+    std::unique_ptr<distlock::mutex> inherited{new distlock::mutex{*redis, "forked:ends"}};
+    EXPECT(in_a_child([&] {
+               const int before = lowest_free_descriptor();
+               inherited->lock();
+               EXPECT(lowest_free_descriptor() != before);
+               inherited.reset();
+               redis.reset();
+               EXPECT(lowest_free_descriptor() == before);
+           }) == 0);
+}
+
 } // namespace
 
 int main(int count, char** arguments) try {
@@ -426,6 +445,7 @@ int main(int count, char** arguments) try {
     errors_say_what_to_do(redis, url);
     what_goes_first_lets_nobody_in(redis, url);
     a_forked_child_goes_on(redis);
+    a_forked_child_closes_its_connections(url);
     std::printf("C++%ld: %d failures\n", __cplusplus / 100 % 100, failures.load());
     return failures == 0 ? 0 : 1;
 } catch (const std::exception& error) {

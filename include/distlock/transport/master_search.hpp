@@ -41,7 +41,8 @@ struct sentinel_set {
     std::deque<server_access<Clock>> all;
     std::atomic<std::size_t> first{0};   ///< the one to ask first: as a rule, the last to name a master
     std::atomic<std::uint64_t> epoch{0}; ///< the latest that such an answer has had
-    std::atomic<time_point> doubted_since{time_point::max()}; ///< the first majority of older answers since
+    /// When a majority first gave older answers after that.
+    std::atomic<time_point> doubted_since{time_point::max()};
 };
 
 /// A session::finder. Asks the sentinels for the master, each once, and begins with the one that last gave the right answer. After half of the
