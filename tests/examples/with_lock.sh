@@ -943,6 +943,8 @@ job other -- true
 FLAGS
     DISTLOCK_URL='' run "$with_lock" --inspect job -- true # wrong in another way too, so that it never connects to the default
     expect_part 'message about an empty variable' "$err" 'DISTLOCK_URL is empty'
+    run "$with_lock" --url redis+sentinel://127.0.0.1:99999/mymaster job -- true
+    expect_part 'message about sentinels' "$err" 'Sentinel and Redis Cluster are not supported'
     run "$with_lock" job echo a b
     expect_part 'message about a command without --' "$err" 'not expected: echo a b. The command comes after KEY and --'
     run "$with_lock" --min-hold 1h job -- true
