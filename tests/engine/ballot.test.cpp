@@ -414,10 +414,10 @@ TEST_F(Ballot, waits_for_a_connection_that_can_save_an_adoption) {
 
 TEST_F(Ballot, reports_a_confirmed_extension_well_before_its_deadline) {
     two_answer(done, 60ms);
-    EXPECT_EQ(time_for(extension, 80ms), 70ms) << "one master is silent";
+    EXPECT_EQ(time_for(extension, 80ms), 75ms) << "one master is silent";
     c.connects_in(1h);
     two_answer(done, 60ms);
-    EXPECT_EQ(time_for(extension, 80ms), 70ms) << "it is connecting";
+    EXPECT_EQ(time_for(extension, 80ms), 75ms) << "it is connecting";
 }
 
 TEST_F(Ballot, that_is_decided_still_asks_a_master_that_connects_within_a_moment) {
@@ -584,10 +584,10 @@ TEST_F(Ballot, restores_a_lost_key_for_twice_its_patience_and_then_extends_it) {
                                                        "k", "token", "10000", "200"}));
 }
 
-TEST_F(Ballot, stops_restoring_halfway_to_the_deadline) {
+TEST_F(Ballot, stops_restoring_when_a_quarter_of_the_time_is_left) {
     two_answer(done);
     c.answers(no_key);
-    EXPECT_EQ(time_for(extension, 40ms), 20ms);
+    EXPECT_EQ(time_for(extension, 40ms), 30ms);
     EXPECT_EQ(answer, done);
 }
 

@@ -572,6 +572,20 @@ TEST_F(RedlockAtADistance, a_late_master_joins_with_the_next_extension) {
     EXPECT_TRUE(servers.is_free_at(2, "r"));
 }
 
+using RedlockAtADistanceSlow = RedlockAtADistance;
+
+TEST_F(RedlockAtADistanceSlow, a_watchdog_finds_the_time_for_a_far_master_to_join) {
+    far.on(at_command::every(), fault::delay_reply(300ms));
+    masters_of masters{urls(), {.patience = 700ms}};
+    watchdog dog{masters};
+    redlock lock{masters, "r", {.ttl = 6s, .watchdog = &dog}};
+    lock.lock();
+    auto admin = servers[2].connect_admin();
+    admin.command({"SET", "r", "an earlier owner", "PX", "1000"});
+    EXPECT_TRUE(eventually([&] { return admin.command({"PTTL", "r"}).as_integer() > 2000; }));
+    EXPECT_EQ(servers.holding("r", std::string{lock.token()}), 3);
+}
+
 TEST_F(RedlockAtADistance, a_watchdog_connects_to_a_master_again_before_the_renewal_is_due) {
     masters_of masters{urls(), patient_quorum};
     watchdog dog{masters};

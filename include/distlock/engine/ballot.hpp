@@ -109,8 +109,9 @@ public:
             stage_ = stage::last_moment;
             if (votes_.count(vote::state::yes) >= votes_.needed()) {
                 of_quorum_->agreed(begun_, now);
-                // The deadline may be the end of the lease, and then the result would come too late.
-                deadline_ = now + (std::max(deadline_, now) - now) / 2;
+                // The deadline may be the end of the lease, and then the result would come too late. But use over half of the time: a watchdog
+                // gives a round twice as long as the last one took, and that has to grow until a far master can join.
+                deadline_ -= (std::max(deadline_, now) - now) / 4;
                 for (auto& each : masters_) {
                     each.follow_quorum(*command_);
                 }
