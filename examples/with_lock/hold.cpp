@@ -42,7 +42,7 @@ struct reader : distlock::read_write_lock<Conn> {
     using distlock::read_write_lock<Conn>::read_write_lock;
 
     void lock(const std::stop_token& stop) { this->lock_shared(stop); }
-    bool try_lock() { return this->try_lock_shared(); }
+    bool try_lock(const std::stop_token& stop) { return this->try_lock_shared(stop); }
     bool try_lock_for(std::chrono::milliseconds wait, const std::stop_token& stop, std::error_code& ec) {
         return this->try_lock_shared_for(wait, stop, ec);
     }
@@ -92,7 +92,7 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
             throw std::system_error{ec, "try_lock_for " + lock.last_error()};
         }
     }
-    return lock.try_lock(); // waits longer for an answer: one that comes just after the deadline is no outage
+    return lock.try_lock(stop); // waits longer for an answer: one that comes just after the deadline is no outage
 }
 
 /// Signals do not end it: a service that is stopped should not leave its lock taken.
@@ -247,6 +247,7 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     };
     if (last == last_word::not_run) {
         news.valid_until = distlock::lease_clock::time_point::max(); // a message that blocks needs no lock
+        news.was_not_run = true;
         command.tell(news);
         if (chosen.min_hold > 0ms) { // another machine may be able to run it
             release_token(redis, chosen, std::string{lock.token()}, 0ms);

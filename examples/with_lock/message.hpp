@@ -22,6 +22,8 @@ struct message {
 
     distlock::lease_clock::time_point valid_until{};
     distlock::loss_reason lost = distlock::loss_reason::none;
+    /// The command could not be started, so --min-hold does not count.
+    bool was_not_run = false;
     /// The release is over, so the supervisor may end.
     bool is_released = false;
     std::uint64_t fence = 0;

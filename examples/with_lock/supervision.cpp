@@ -53,6 +53,9 @@ int supervision::run() {
     started_at_ = lease_clock::now();
     terminal_.remember();
     command_ = start(chosen_.command, {.key = chosen_.key, .fence = lease_.fence}, blocked_, socket_);
+    if (const int signal = signal_before_start()) { // a Ctrl-C just before the fork has missed the command
+        kill(command_, signal);
+    }
     while (!has_ended()) {
         if (const auto* const reason = reason_to_end()) {
             end_all();
@@ -210,7 +213,7 @@ void supervision::await_release(int code) {
 
 void supervision::release_if_orphaned() const {
     if (orphaned_) {
-        release_(lease_.token.data(), lease_clock::now() - started_at_);
+        release_(lease_.token.data(), lease_.was_not_run ? chosen_.min_hold : lease_clock::now() - started_at_);
     }
 }
 

@@ -901,6 +901,46 @@ refused)
     expect_part 'message of a wait' "$err" WRONGPASS
     expect 'refused logins' "$(refusals)" $((2 * of_a_try))
     ;;
+before_the_fork)
+    # Ctrl-C comes after the second process has looked for signals, while it asks who has the terminal. strace makes that take a second.
+    strace -o /dev/null true || exit 77
+    export ASAN_OPTIONS=detect_leaks=0 # LeakSanitizer does not work under ptrace
+    start_server
+    open_terminal "strace -f -o '$folder/calls' -e trace=ioctl -e inject=ioctl:delay_enter=1s:when=1 '$with_lock' job -- sleep 20"
+    both_have_asked() { [[ $(grep -cs TIOCGPGRP "$folder/calls") -ge 2 ]]; }
+    eventually both_have_asked
+    printf '\003' >&9
+    ends 'a command that had not started at Ctrl-C' 130
+    lock_is_free || fail 'the lock is still taken'
+    ;;
+not_started)
+    # --min-hold does not count for a command that could not be started, even if the second process has to release the lock.
+    start_server
+    cli acl setuser default -pexpire >"$folder/acl"
+    start --ttl 1h --min-hold 1h job -- "$folder/nothing"
+    is_refused() { [[ $(cli acl log) == *pexpire* ]]; }
+    eventually is_refused
+    kill -KILL "$pid"
+    ends 'a killed with_lock' 137
+    cli acl setuser default +pexpire >"$folder/acl"
+    eventually lock_is_free
+    ;;
+one_try)
+    # A signal ends it, although a server that hangs gets 5 s for the login. A busy machine gets further chances.
+    start_server
+    kill -STOP "$server"
+    is_connected() { (($(find "/proc/$pid/fd" -lname 'socket:*' | wc -l) > sockets)); }
+    sockets=$(($(find "/proc/$$/fd" -lname 'socket:*' | wc -l) + 1)) # and one to the second process
+    ends_at_once() {
+        start -n --ttl 1h job -- true
+        eventually is_connected
+        local begun=$SECONDS
+        kill -TERM "$pid"
+        ends 'a try that has got TERM' 143
+        ((SECONDS - begun < 3))
+    }
+    eventually ends_at_once
+    ;;
 no_server)
     run "$with_lock" -n job -- touch "$folder/ran"
     expect 'exit code' "$code" 125
