@@ -5,8 +5,10 @@
 #include <distlock/distlock.hpp>
 #include <distlock/pool.hpp>
 
+#include <chrono>
 #include <csignal>
 #include <iostream>
+#include <system_error>
 #include <thread>
 
 void lead(const std::stop_token& over) {
@@ -33,6 +35,15 @@ int main(int argc, char** argv) try {
     distlock::redis_lock lock{redis, "leader", {.watchdog = &watchdog, .give_up_after = distlock::unlimited}};
     while (!stop.stop_requested()) {
         distlock::while_held(lock, stop.get_token(), lead);
+    }
+    // If the server is away just now, nobody would repeat the release, and the next leader would have to wait for the ttl.
+    const auto enough = std::chrono::steady_clock::now() + std::chrono::seconds{5};
+    std::error_code ec;
+    for (lock.release(ec); ec && ec != distlock::errc::not_held; lock.release(ec)) {
+        if (std::chrono::steady_clock::now() >= enough) {
+            throw std::system_error{ec, "release " + lock.last_error()};
+        }
+        std::this_thread::sleep_for(std::chrono::milliseconds{100});
     }
 } catch (const std::exception& trouble) {
     std::cerr << trouble.what() << '\n';

@@ -14,6 +14,12 @@ kill -TERM "$first"
 eventually leads second
 expect 'what the first one said' "$(<"$folder/first")" $'leading\nleading no more'
 [[ $(cli get leader) != "$holder" ]] || fail 'the lock has not changed hands'
+
+# It ends while the server restarts, from a snapshot that has the lock.
+cli shutdown save
+eventually gone "$server"
 kill -TERM "$second"
+eventually grep -q 'no more' "$folder/second"
+start_server
 wait "$second"
 expect 'the lock, afterwards' "$(cli exists leader)" 0
