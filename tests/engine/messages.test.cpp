@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <functional>
 #include <stdexcept>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <system_error>
@@ -40,6 +41,14 @@ TEST_F(Messages, name_operation_key_server_and_reason) {
         EXPECT_TRUE(contains(what, "lock \"k\" at script: OOM command not allowed")) << what;
     }
     EXPECT_EQ(lock.last_error(), "\"k\" at script: OOM command not allowed");
+}
+
+TEST_F(Messages, say_that_a_stop_was_requested) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    std::stop_source source;
+    source.request_stop();
+    lock.lock(source.get_token(), ec);
+    EXPECT_EQ(lock.last_error(), "\"k\" at script: a stop was requested");
 }
 
 TEST_F(Messages, carry_the_transports_reason) {

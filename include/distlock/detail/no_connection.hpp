@@ -21,7 +21,8 @@ struct no_connection {
             std::is_void_v<Other>,
             "pass a connection that is not const and lives longer, for example a distlock::hiredis_connection "
             "made from the URL, a distlock::hiredis_ref over the redisContext, or a "
-            "distlock::redis_plus_plus over the sw::redis::Redis");
+            "distlock::redis_plus_plus over the sw::redis::Redis. An asio_pool takes an asio_lock, and has its own "
+            "watchdog()");
     }
     reply execute(std::span<const std::string_view>, lease_clock::time_point, std::error_code&) const;
 };
