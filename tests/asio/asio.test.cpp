@@ -1641,6 +1641,38 @@ TEST(asio_context, AContextThatEndsDuringAPlannedFailoverLeavesNoKeyAtTheNextMas
     EXPECT_TRUE(test::eventually([&] { return replica.connect_admin().pttl("k") == -2; }));
 }
 
+TEST(asio_context, AContextThatEndsAfterItsClusterMasterWasReplacedLeavesNoKeyAtTheNextOne) {
+    test::cluster whole;
+    const auto slot =
+        static_cast<std::uint16_t>(whole.connect_admin(0).command({"CLUSTER", "KEYSLOT", "t"}).as_integer());
+    const auto old = whole.master_of(slot);
+    struct program {
+        program(const test::cluster& to, std::string key)
+            : redis{io, to.urls()}
+            , lock{redis, std::move(key), {.ttl = 10min}} {
+            lock.async_lock([](std::error_code ec) { EXPECT_FALSE(ec); });
+            io.run();
+        }
+        asio::io_context io;
+        asio_cluster_pool redis;
+        asio_cluster_lock lock;
+    };
+    std::deque<program> programs; // several, because a busy machine may use up the half second of one
+    for (const auto* const key : {"{t}a", "{t}b", "{t}c"}) {
+        programs.emplace_back(whole, key);
+    }
+    auto next = whole.connect_admin(old + 3);
+    const auto keys = [&] { return next.command({"KEYS", "{t}?"}).elements().size(); };
+    ASSERT_TRUE(test::eventually([&] { return keys() == 3; }));
+    whole.node(old).suspend();
+    next.command({"CLUSTER", "FAILOVER", "TAKEOVER"});
+    for (std::size_t each = 0; each < 6; ++each) {
+        ASSERT_TRUE(each == old || test::eventually([&] { return whole.master_of(slot, each) == old + 3; }));
+    }
+    programs.clear();
+    EXPECT_TRUE(test::eventually([&] { return keys() < 3; }));
+}
+
 TEST_F(asio_test, AMultiLockWhoseSlotIsBeingMovedHoldsUpNoPlainLock) {
     const test::cluster whole;
     const auto slot =

@@ -49,7 +49,7 @@ protected:
     std::unique_ptr<cluster_nodes<test::one_thread_clock>> make_nodes() {
         std::vector<node_address> seeds;
         for (std::uint16_t port = 0; port < seed_count; ++port) {
-            seeds.push_back({"n", port});
+            seeds.push_back({seed_host, port});
         }
         return std::make_unique<cluster_nodes<test::one_thread_clock>>(seeds, [this](const node_address& where) {
             return session{{.password = password}, {}, std::make_shared<test::fake_source>(servers.at(where.port))};
@@ -73,6 +73,7 @@ protected:
     }
 
     int master = 0;
+    std::string seed_host = "n";
     std::size_t seed_count = 6;
     std::string password;
     std::array<test::fake_server, 6> servers;
@@ -1148,6 +1149,93 @@ TEST_F(ClusterAfterRelease, the_next_master_gets_the_newest_release_first_and_be
     lock.drop();
     lock.execute(std::array<std::string_view, 2>{"DEL", "command"}, no_deadline, ec);
     EXPECT_EQ(keys_sent_to(5, "DEL"), (keys{"newer", "k", "command"}));
+}
+
+/// A program that ends. Node 0 is its master, and is cut off from the others, which are listed as its replicas.
+class ClusterAtTheEnd : public ClusterAfterRelease {
+protected:
+    ClusterAtTheEnd() {
+        for (auto& each : servers) {
+            each.answer = [this, is_cut_off = &each == servers.data()](const test::resp::argv& words) {
+                std::string map = "*1\r\n*8\r\n:0\r\n:16383\r\n";
+                for (int i = 0; i < 6; ++i) {
+                    map += "*2\r\n$1\r\nn\r\n:" + std::to_string((i + (is_cut_off ? 0 : master)) % 6) + "\r\n";
+                }
+                return words[0] == "CLUSTER" ? map : ":1\r\n";
+            };
+        }
+        EXPECT_TRUE(ending->execute(std::array<std::string_view, 2>{"GET", "last"}, no_deadline, ec).is_integer(1));
+    }
+    void release_last() { ending->entrust(std::array<std::string_view, 2>{"DEL", "last"}, no_deadline, ec); }
+    lease_clock::duration time_to_end() {
+        const auto begun = test::waiting_clock::time;
+        ending.reset();
+        return test::waiting_clock::time - begun;
+    }
+
+    std::optional<transport> ending{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+};
+
+TEST_F(ClusterAtTheEnd, a_release_that_a_replaced_master_has_carried_out_goes_to_the_next_one) {
+    for (std::size_t i = 1; i < servers.size(); ++i) {
+        servers.at(i).delay = 150ms; // so the old master would be the first to answer
+    }
+    master = 5;
+    release_last();
+    time_to_end();
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"last"});
+}
+
+TEST_F(ClusterAtTheEnd, a_release_that_a_replaced_master_has_not_answered_goes_to_the_next_one) {
+    servers[0].is_silent = true;
+    master = 5;
+    ending->entrust(std::array<std::string_view, 2>{"DEL", "last"}, test::waiting_clock::time + 100ms, ec);
+    ASSERT_EQ(keys_sent_to(5, "DEL"), keys{});
+    time_to_end();
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"last"});
+}
+
+TEST_F(ClusterAtTheEnd, the_replaced_master_is_not_asked_under_the_name_in_a_url_either) {
+    seed_host = "its-name";
+    seed_count = 1;
+    ending.emplace(std::make_shared<transport::nodes>([this] { return make_nodes(); }));
+    release_last();
+    master = 5;
+    for (std::size_t i = 1; i < servers.size(); ++i) {
+        servers.at(i).delay = 200ms;
+    }
+    time_to_end();
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"last"});
+}
+
+TEST_F(ClusterAtTheEnd, there_is_time_to_connect_to_the_next_master) {
+    master = 5;
+    servers[5].connects_at = test::waiting_clock::time + 700ms;
+    release_last();
+    time_to_end();
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"last"});
+}
+
+TEST_F(ClusterAtTheEnd, nothing_is_repeated_if_the_master_is_the_same) {
+    release_last();
+    EXPECT_EQ(time_to_end(), 0s);
+    EXPECT_EQ(keys_sent_to(0, "DEL"), (keys{"k", "last"}));
+}
+
+TEST_F(ClusterAtTheEnd, nobody_is_asked_if_nothing_was_released) {
+    const auto before = maps_given();
+    time_to_end();
+    EXPECT_EQ(maps_given(), before);
+}
+
+TEST_F(ClusterAtTheEnd, nodes_that_are_silent_get_half_a_second) {
+    release_last();
+    for (auto& each : servers) {
+        each.is_silent = true;
+    }
+    const auto took = time_to_end();
+    EXPECT_GE(took, 500ms);
+    EXPECT_LE(took, 1200ms); // and each connection a moment for its answer
 }
 
 TEST_F(ClusterAfterRelease, one_command_that_the_old_master_redirects_is_enough) {

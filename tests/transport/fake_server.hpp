@@ -94,6 +94,7 @@ struct fake_server {
     std::map<int, std::string> answers{}; // by stream, not received yet
 
     stream::progress connecting = stream::progress::connected; // `failed` takes no time, unlike with `is_down`
+    lease_clock::time_point connects_at{};                     // not before
     bool says_what_it_waits_for = true;
     bool rejects_handshakes = false; // if connecting fails
     std::size_t other_addresses = 0;
@@ -161,6 +162,10 @@ public:
         if (to_.connecting == progress::pending) {
             why = to_.says_what_it_waits_for ? "still connecting" : "";
             waiting_clock::time = std::max(waiting_clock::time, until);
+            return progress::pending;
+        }
+        if (waiting_clock::time < to_.connects_at) {
+            waiting_clock::time = std::clamp(until, waiting_clock::time, to_.connects_at);
             return progress::pending;
         }
         if (to_.is_down) {

@@ -6,6 +6,7 @@
 #include "distlock/asio/streams.hpp"
 #include "distlock/asio/waiting_room.hpp"
 #include "distlock/detail/exchange_time.hpp"
+#include "distlock/engine/exchange.hpp"
 #include "distlock/error.hpp"
 #include "distlock/hiredis.hpp"
 #include "distlock/sentinel.hpp"
@@ -56,6 +57,9 @@ struct asio_server {
     explicit asio_server(std::shared_ptr<fibers> its, Arguments&&... how)
         : on{std::move(its)}
         , conn{over_asio(std::forward<Arguments>(how))...} {
+        if constexpr (exchange<Conn>::is_cluster) {
+            on->prolong_farewell(longest_cluster_farewell);
+        }
         fiber_clock::thread::home = on.get();
         dog.emplace(conn);
         fiber_clock::thread::home = nullptr;

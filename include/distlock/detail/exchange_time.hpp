@@ -17,6 +17,8 @@ inline constexpr lease_clock::duration longest_backlog = std::chrono::seconds{5}
 /// The same for the sentinels to name a replica that they have promoted. They notice that with their next INFO, which they send once a second during
 /// a failover (sentinelSendPeriodicCommands() in Redis's sentinel.c).
 inline constexpr lease_clock::duration longest_failover = std::chrono::seconds{2};
+/// The same for a cluster: half of it to get the slot map, and the rest to connect to a new master.
+inline constexpr lease_clock::duration longest_cluster_farewell = std::chrono::seconds{1};
 /// How much later than requested a server may end a blocking command: an idle server checks its time-outs ten times a
 /// second.
 inline constexpr lease_clock::duration late_time_out = std::chrono::milliseconds{250};

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/scope_exit.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/endpoint.hpp"
@@ -54,7 +55,27 @@ public:
     }
     cluster_nodes(const cluster_nodes&) = delete;
     cluster_nodes& operator=(const cluster_nodes&) = delete;
-    ~cluster_nodes() = default;
+    /// Asks for the slot map once more if there were releases, because a master that has just been replaced may have got them. Such a master may not
+    /// know that yet, so only the other nodes are asked. A URL may be a second name of that master, so they have to be on the map.
+    ~cluster_nodes() {
+        try {
+            const auto begun = Clock::now();
+            const auto enough = begun + longest_cluster_farewell;
+            std::unique_lock guard{monitor_};
+            releases_.give_away(enough,
+                                {}); // first, because a redirection may have told us more than the next map does
+            const auto doubted = releases_.masters();
+            auto others = sources_;
+            std::erase_if(others, [&](const node* each) {
+                return !ever_listed_.contains(each) || std::ranges::count(doubted, each) > 0;
+            });
+            if (!doubted.empty()) {
+                search(guard, others, 0, begun + longest_cluster_farewell / 2, {});
+                releases_.give_away(enough, enough);
+            }
+        } catch (...) { // out of memory, or thrown by a stream that the user has written
+        }
+    }
 
     crowds<Clock> waiting; ///< threads that wait for locks
 
@@ -152,7 +173,7 @@ public:
         }
         const bool is_our_turn = !is_searching_ && (masters_[slot] != nullptr ? is_stale_ : searches_ == searches);
         if (is_our_turn) {
-            search(guard, slot, deadline, stop);
+            search(guard, sources_, slot, deadline, stop);
         }
         if (failure_ && (is_our_turn || masters_[slot] == nullptr)) {
             const bool is_news = is_our_turn || searches_ != searches; // an earlier search may be long ago
@@ -205,9 +226,9 @@ public:
     /// @}
 
 private:
-    /// Asks for the slot map, because of `slot`. Lets go of the monitor meanwhile.
-    void search(std::unique_lock<typename Clock::monitor>& guard, std::uint16_t slot, time_point deadline,
-                const std::stop_token& stop) {
+    /// Asks these nodes for the slot map, because of `slot`. Lets go of the monitor meanwhile.
+    void search(std::unique_lock<typename Clock::monitor>& guard, const std::vector<const node*>& among,
+                std::uint16_t slot, time_point deadline, const std::stop_token& stop) {
         const scope_exit at_the_end{[this] {
             is_searching_ = false;
             monitor_.notify_all();
@@ -216,7 +237,7 @@ private:
         is_stale_ = false;
         const auto begun = Clock::now();
         searched_at_ = begun;
-        auto found = [&, sources = sources_] {
+        auto found = [&, sources = among] {
             const unlocked meanwhile{guard};
             return search_.run(sources, deadline, stop);
         }();
@@ -311,7 +332,7 @@ private:
     map_search<Clock> search_;                                                 // used by the thread that is searching
     std::uint64_t searches_ = 0;                                               // how many have ended
     std::optional<typename map_search<Clock>::result> failure_{std::in_place}; // of the last one
-    cluster_releases<Clock> releases_{masters_}; // last, because its destructor needs the nodes and the map
+    cluster_releases<Clock> releases_{masters_};
 };
 
 } // namespace distlock::detail

@@ -42,33 +42,33 @@ public:
         : masters_{masters} {}
     cluster_releases(const cluster_releases&) = delete;
     cluster_releases& operator=(const cluster_releases&) = delete;
-    /// Gives the releases to their masters' connections, whose destructors make a last attempt. That follows no redirection, and the map may be old.
-    /// So they also go to where the lock was last seen.
-    ~cluster_releases() {
-        try {
-            const auto enough = Clock::now() + std::chrono::seconds{1};
-            const auto give = [enough](const release& which, const node& to, bool is_asking) {
-                borrower<Clock> by{to.to};
-                // Each release may try to log in again, and that can be slow.
-                if (Clock::now() >= enough && by.has_failed()) {
-                    return;
-                }
-                if (is_asking) {
-                    by.ask_before_next();
-                }
-                std::error_code ec;
-                by.entrust(which.what.argv(), {}, ec);
-            };
-            for (const auto& each : releases_) {
-                const auto* const master = masters_[each.what.slot()];
-                if (master != nullptr) {
-                    give(each, *master, false);
-                }
-                if (each.seen_at != nullptr && each.seen_at != master) {
-                    give(each, *each.seen_at, true); // it may still be receiving the slot
-                }
+    ~cluster_releases() = default;
+
+    /// For the end: gives the releases to their masters' connections, whose destructors make a last attempt. That follows no redirection, and the map
+    /// may be old. So they also go to where the lock was last seen. A second call only gives away those whose master has changed.
+    /// Waits for a connection until `until`. After `enough`, nodes that have failed get no more.
+    void give_away(time_point enough, time_point until) {
+        const auto give = [enough, until](const release& which, const node& to, bool is_asking) {
+            borrower<Clock> by{to.to};
+            // Each release may try to log in again, and that can be slow.
+            if (Clock::now() >= enough && by.has_failed()) {
+                return;
             }
-        } catch (...) { // out of memory, or thrown by a stream that the user has written
+            if (is_asking) {
+                by.ask_before_next();
+            }
+            std::error_code ec;
+            by.entrust(which.what.argv(), until, ec);
+        };
+        for (auto& each : releases_) {
+            const auto* const master = masters_[each.what.slot()];
+            if (master != nullptr && std::exchange(each.given_to, master) != master) {
+                give(each, *master, false);
+            }
+            if (const auto* const seen_at = std::exchange(each.seen_at, nullptr);
+                seen_at != nullptr && seen_at != master) {
+                give(each, *seen_at, true); // it may still be receiving the slot
+            }
         }
     }
 
@@ -105,6 +105,22 @@ public:
         if (is_overtaken) {
             repeat_to_new_masters();
         }
+    }
+    /// The masters that have carried out a release lately, or still owe one.
+    std::vector<const node*> masters() const {
+        std::vector<const node*> found;
+        for (const auto& [master, its] : recent_) {
+            if (!its.empty()) {
+                found.push_back(master);
+            }
+        }
+        for (const auto& each : releases_) {
+            if (const auto* const its = masters_[each.what.slot()];
+                its != nullptr && std::ranges::count(found, its) == 0) {
+                found.push_back(its);
+            }
+        }
+        return found;
     }
     /// See recent_releases.
     /// @{
@@ -241,6 +257,7 @@ private:
         std::chrono::milliseconds pause{100}; // between two tries at the same master
         const node* to = nullptr;             // that was asked
         const node* master = nullptr;         // of the slot at that time
+        const node* given_to = nullptr;       // see give_away()
         std::unique_ptr<borrower<Clock>> by{};
         handle asked{};
         bool was_late = false; // its answer
