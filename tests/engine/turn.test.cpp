@@ -2,6 +2,7 @@
 #include "distlock/engine/turn.hpp"
 
 #include "support/eventually.hpp"
+#include "support/in_a_fork.hpp"
 
 #include <gtest/gtest.h>
 
@@ -240,6 +241,23 @@ TEST_F(Turn, a_stop_requested_before_does_not_wait) {
     gated_clock::awake = true;
     std::jthread{[&] { EXPECT_FALSE(it.take({}, stop.get_token())); }}.join();
     it.end();
+}
+
+// Their records are on stacks that the child may have given to other threads.
+TEST_F(Turn, a_forked_child_of_the_owner_knows_nothing_of_its_parents_waiters) {
+    ASSERT_TRUE(it.take({}, {}));
+    const auto other = waiter(1);
+    gated_clock::pass(longest_wait);
+    const auto child = [&] {
+        if (it.pass_on()) {
+            return 1;
+        }
+        it.end();
+        return it.take(wait_limit::once(), {}) ? 0 : 2;
+    };
+    EXPECT_EQ(test::in_a_fork(child), 0);
+    it.end();
+    gated_clock::awake = true;
 }
 
 } // namespace

@@ -87,15 +87,15 @@ mistake(watched_twice watched_lock engine/lease.hpp "renewal_ && !is_watched_ &&
 
 # What threads share.
 mistake(passed_on_in_two_steps process_lock engine/turn.hpp
-        "        const std::lock_guard guard{monitor_};\n        if (waiters_.empty()) {\n            return false;"
+        "        const std::lock_guard guard{line.monitor};\n        if (line.waiters.empty()) {\n            return false;"
         "if (PLANTED(passed_on_in_two_steps)) {
-            { const std::lock_guard asks{monitor_}; if (waiters_.empty()) { return false; } }
+            { const std::lock_guard asks{line.monitor}; if (line.waiters.empty()) { return false; } }
             end();
             return true;
         }
 @TEXT@")
-mistake(called_and_gone process_lock engine/turn.hpp "if (called_ == &me) {"
-        "if (called_ == &me && !PLANTED(called_and_gone)) {")
+mistake(called_and_gone process_lock engine/turn.hpp "if (line.called == &me) {"
+        "if (line.called == &me && !PLANTED(called_and_gone)) {")
 mistake(anybody_may_release process_lock process_lock.hpp "if (!may_let_go()) {\n            ec = not_ours();\n            return release"
         "if (!may_let_go() && !PLANTED(anybody_may_release)) {\n            ec = not_ours();\n            return release")
 

@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/next_waiter.hpp"
+#include "distlock/detail/per_process.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/engine/wait_limit.hpp"
 
@@ -10,6 +11,7 @@
 #include <atomic>
 #include <chrono>
 #include <deque>
+#include <memory>
 #include <mutex>
 #include <optional>
 #include <stop_token>
@@ -40,7 +42,8 @@ public:
     /// Locks the mutex, and waits for it as long as `limit` and `stop` allow. Returns false if other threads held it all the time.
     /// Precondition: the caller does not hold it.
     bool take(wait_limit limit, const std::stop_token& stop) {
-        std::unique_lock guard{monitor_};
+        auto& line = line_.get();
+        std::unique_lock guard{line.monitor};
         if (owner_ == nobody) {
             owner_ = calling_thread<Clock>();
             owner_took_over_at_.reset();
@@ -50,14 +53,14 @@ public:
             return false;
         }
         const auto deadline = limit.deadline.value_or(time_point::max());
-        waiter me{*this, deadline, stop};
+        waiter me{line, deadline, stop};
         for (;;) {
             {
                 const unlocked meanwhile{guard};
                 me.bell.sleep_until(deadline, stop);
             }
-            if (called_ == &me) {
-                called_ = nullptr;
+            if (line.called == &me) {
+                line.called = nullptr;
             }
             if (owner_ == nobody) {
                 owner_ = me.thread;
@@ -76,31 +79,34 @@ public:
     /// Unlocks the mutex if another thread waits for it. Some thread is then certain to lock it again. Returns false, and keeps the mutex
     /// locked, if no thread waits.
     bool pass_on() noexcept {
-        const std::lock_guard guard{monitor_};
-        if (waiters_.empty()) {
+        auto& line = line_.get();
+        const std::lock_guard guard{line.monitor};
+        if (line.waiters.empty()) {
             return false;
         }
-        next();
+        next(line);
         return true;
     }
 
     /// Called when the owner gives up, because it was stopped or else has run out of time. Lets next_waiter() say who goes next.
     void choose_next(bool was_stopped) noexcept {
-        const std::lock_guard guard{monitor_};
-        if (!waiters_.empty()) {
+        auto& line = line_.get();
+        const std::lock_guard guard{line.monitor};
+        if (!line.waiters.empty()) {
             const departure last{!was_stopped, was_stopped, owner_since_, owner_took_over_at_};
-            const auto found = next_waiter(waiters_, last, Clock::now(), [](const waiter*) { return true; });
-            std::rotate(waiters_.begin(), found, found + 1);
+            const auto found = next_waiter(line.waiters, last, Clock::now(), [](const waiter*) { return true; });
+            std::rotate(line.waiters.begin(), found, found + 1);
         }
     }
 
     /// Unlocks the mutex.
     void end() noexcept {
-        const std::lock_guard guard{monitor_};
-        if (waiters_.empty()) {
+        auto& line = line_.get();
+        const std::lock_guard guard{line.monitor};
+        if (line.waiters.empty()) {
             owner_ = nobody;
         } else {
-            next();
+            next(line);
         }
     }
 
@@ -108,9 +114,17 @@ private:
     using thread_id = decltype(calling_thread<Clock>());
     static constexpr thread_id nobody{};
 
-    /// A waiting thread, on the stack of its take(). Constructed and destroyed with monitor_ locked.
+    struct waiter;
+    /// A forked child gets its own, because the owner may unlock there too.
+    struct waiting_line {
+        typename Clock::monitor monitor;
+        std::deque<waiter*> waiters;
+        waiter* called = nullptr; ///< was woken to compete for the mutex, and has not run yet
+    };
+
+    /// A waiting thread, on the stack of its take(). Constructed and destroyed with the monitor locked.
     struct waiter {
-        turn& of;
+        waiting_line& of;
         time_point deadline;
         const std::stop_token& stop;
         thread_id thread = calling_thread<Clock>();
@@ -118,38 +132,36 @@ private:
         std::optional<time_point> took_over_at{}; ///< see departure
         sleeper<Clock> bell{};
 
-        waiter(turn& its, time_point until, const std::stop_token& its_stop)
+        waiter(waiting_line& its, time_point until, const std::stop_token& its_stop)
             : of{its}
             , deadline{until}
             , stop{its_stop} {
-            of.waiters_.push_back(this);
+            of.waiters.push_back(this);
         }
         waiter(const waiter&) = delete;
         waiter& operator=(const waiter&) = delete;
-        ~waiter() { std::erase(of.waiters_, this); }
+        ~waiter() { std::erase(of.waiters, this); }
     };
 
     /// Precondition: a thread waits. Hands the mutex to the first waiter if it has waited for `patience`; otherwise unlocks it and wakes
     /// one waiter to compete for it.
-    void next() noexcept {
-        auto& first = *waiters_.front();
+    void next(waiting_line& line) noexcept {
+        auto& first = *line.waiters.front();
         if (Clock::now() - first.since >= patience) {
             owner_ = first.thread;
-            waiters_.pop_front();
+            line.waiters.pop_front();
             first.bell.call();
             return;
         }
         owner_ = nobody;
-        if (called_ == nullptr) {
-            called_ = &first;
+        if (line.called == nullptr) {
+            line.called = &first;
             first.bell.call();
         }
     }
 
-    typename Clock::monitor monitor_;
-    std::atomic<thread_id> owner_{nobody}; // only changed with monitor_ locked
-    std::deque<waiter*> waiters_;
-    waiter* called_ = nullptr; // was woken to compete for the mutex, and has not run yet
+    per_process<waiting_line> line_{[] { return std::make_unique<waiting_line>(); }};
+    std::atomic<thread_id> owner_{nobody}; // only changed with the line's monitor locked
     // See departure.
     time_point owner_since_{};
     std::optional<time_point> owner_took_over_at_;
