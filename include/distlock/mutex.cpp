@@ -76,6 +76,9 @@ struct shared_server {
     virtual ~shared_server() = default;
 
     virtual distlock_mutex* make_mutex(std::string key, const distlock_how& how) = 0;
+    /// Called when the distlock::server is destroyed. From then on only mutexes that this process has used keep its thread and its connections. A
+    /// forked child may never destroy the others.
+    virtual void let_go() noexcept = 0;
 
     detail::per_process<std::stop_source> waits{[] { return std::make_unique<std::stop_source>(); }};
 };
@@ -88,17 +91,33 @@ namespace {
 
 template <connection Conn>
 struct server_over final : shared_server, std::enable_shared_from_this<server_over<Conn>> {
-    explicit server_over(std::shared_ptr<Conn> to)
-        : conn{std::move(to)} {}
+    server_over(const Conn& like, const hiredis_options& its)
+        : own{like, its.connections} {}
 
     distlock_mutex* make_mutex(std::string key, const distlock_how& how) override;
+    void let_go() noexcept override {
+        renews.let_go();
+        own.let_go();
+    }
 
-    std::shared_ptr<Conn> conn;
-    watchdog<Conn> renews{*conn};
+    struct owned : Conn {
+        owned(const Conn& like, std::size_t connections)
+            : Conn{like, connections} {}
+        using Conn::let_go;
+    };
+
+    owned own;
+    Conn& conn = own;
+    detail::per_process<watchdog<Conn>> renews{[this] { return std::make_unique<watchdog<Conn>>(conn); }};
 };
 
-/// The mutex whose on_loss this thread is running, until that destroys it.
-thread_local const distlock_mutex* told_of_loss = nullptr;
+/// An on_loss that this thread is running. It may run that of another mutex, by using or destroying that.
+struct loss_call {
+    const distlock_mutex* of;
+    loss_call* outer;
+    bool has_destroyed_it = false;
+};
+thread_local loss_call* innermost_loss = nullptr;
 /// This thread is in release(), whose result reports a loss. Its caller may hold something that on_loss needs.
 thread_local bool is_releasing = false;
 
@@ -110,7 +129,7 @@ public:
         , on_loss_{how.on_loss}
         , with_{how.with}
         , here_{[this, key = std::move(key), options = options_for(how)] {
-            return std::make_unique<in_process>(*from_->conn, key, options);
+            return std::make_unique<in_process>(*from_, key, options);
         }} {}
 
     bool lock(double seconds) override {
@@ -181,8 +200,9 @@ private:
 
     /// A forked child makes its own, because the parent's may have been in use by threads that do not exist in the child.
     struct in_process {
-        in_process(Conn& conn, const std::string& key, const lock_options& options)
-            : lock{std::in_place, conn, key, options} {}
+        in_process(server_over<Conn>& from, const std::string& key, const lock_options& options)
+            : renews{from.renews.share()}
+            , lock{std::in_place, from.conn, key, renewed(options)} {}
         in_process(const in_process&) = delete;
         in_process& operator=(const in_process&) = delete;
         /// The lock's destructor releases what this thread owns. If another thread still owns the lock, it may be at work: leave the key until
@@ -194,6 +214,12 @@ private:
             lock.reset(); // before `shared`, which a last on_loss may use
         }
 
+        lock_options renewed(lock_options options) const {
+            options.watchdog = renews.get();
+            return options;
+        }
+
+        std::shared_ptr<watchdog<Conn>> renews;
         std::optional<server_lock> lock;
         process_lock<redis_lock<Conn>> shared{*lock};
     };
@@ -203,16 +229,17 @@ private:
                 .fenced = how.fenced != 0,
                 .owner = how.owner,
                 .max_hold = how.max_hold_ms != 0 ? std::chrono::milliseconds{how.max_hold_ms} : unlimited,
-                .watchdog = &from_->renews,
                 .observe = on_loss_ != nullptr ? this : nullptr};
     }
     void lost(std::string_view /*key*/, loss_reason why) override {
         if (is_releasing || is_destroyed_) {
             return;
         }
-        const auto* const before = std::exchange(told_of_loss, this);
+        loss_call call{this, innermost_loss};
+        innermost_loss = &call;
         on_loss_(with_, static_cast<int>(why));
-        if (std::exchange(told_of_loss, before) == nullptr) {
+        innermost_loss = call.outer;
+        if (call.has_destroyed_it) {
             is_destroyed_ = true;
         }
     }
@@ -227,11 +254,6 @@ private:
 template <connection Conn>
 distlock_mutex* server_over<Conn>::make_mutex(std::string key, const distlock_how& how) {
     return new mutex_over<Conn>{this->shared_from_this(), std::move(key), how};
-}
-
-template <class Conn>
-std::shared_ptr<shared_server> over(std::shared_ptr<Conn> conn) {
-    return std::make_shared<server_over<Conn>>(std::move(conn));
 }
 
 /// Removes a parameter from a URL and returns its value, or nullopt if the URL does not have it.
@@ -300,7 +322,7 @@ std::shared_ptr<shared_server> open_cluster(const several_hosts& nodes, const hi
     for (const auto& host : nodes.hosts) {
         urls.push_back(nodes.scheme + nodes.login + host + nodes.path);
     }
-    return over(std::make_shared<cluster_connection>(urls, options));
+    return std::make_shared<server_over<cluster_connection>>(cluster_connection{urls, options}, options);
 }
 
 std::shared_ptr<shared_server> open_sentinels(std::string url, const hiredis_options& options) {
@@ -323,9 +345,8 @@ std::shared_ptr<shared_server> open_sentinels(std::string url, const hiredis_opt
     for (const auto& host : sentinels.hosts) {
         urls.push_back(sentinels.scheme + host + (has_colon(host) ? "" : ":26379"));
     }
-    std::shared_ptr<hiredis_connection> found =
-        std::make_shared<sentinel_connection>(urls, detail::percent_decoded(name.substr(1)), std::move(how));
-    return over(std::move(found));
+    const sentinel_connection found{urls, detail::percent_decoded(name.substr(1)), std::move(how)};
+    return std::make_shared<server_over<hiredis_connection>>(found, options);
 }
 
 /// A ? in a password would turn the rest of it into parameters, and errors show those.
@@ -351,7 +372,7 @@ std::shared_ptr<shared_server> open(std::string url) {
     if (url.starts_with("redis") && !kind.empty()) {
         detail::refuse_url("behind redis+ there has to be sentinel:// or cluster://");
     }
-    return over(std::make_shared<hiredis_connection>(url, options));
+    return std::make_shared<server_over<hiredis_connection>>(hiredis_connection{url, options}, options);
 }
 
 /// Delays pthread_cancel() until the call returns. Locking a std::mutex is not a cancellation point either, and here
@@ -398,6 +419,9 @@ distlock_server* distlock_open(const char* url, distlock_failure* why) noexcept 
 }
 void distlock_close(distlock_server* server) noexcept {
     const not_cancelled here;
+    if (server != nullptr) {
+        server->its->let_go();
+    }
     delete server;
 }
 void distlock_cancel_waits(distlock_server* server) noexcept {
@@ -418,11 +442,13 @@ distlock_mutex* distlock_make(const distlock_server* server, const char* key, st
 void distlock_free(distlock_mutex* mutex) noexcept {
     const detail::kept_errno callers;
     const not_cancelled here;
-    if (mutex == told_of_loss) { // on_loss deletes it, or calls exit(), which destroys globals. It is still in use
-        told_of_loss = nullptr;
-    } else {
-        delete mutex;
+    for (auto* each = innermost_loss; each != nullptr; each = each->outer) {
+        if (each->of == mutex) { // on_loss deletes it, or calls exit(), which destroys globals. It is still in use
+            each->has_destroyed_it = true;
+            return;
+        }
     }
+    delete mutex;
 }
 int distlock_lock(distlock_mutex* mutex, double seconds, distlock_failure* why) noexcept {
     return guarded(*why, [=] { return mutex->lock(seconds) ? 1 : 0; });

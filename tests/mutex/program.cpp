@@ -289,6 +289,31 @@ void a_loss_can_end_the_mutex(const std::string& url) {
     EXPECT(status == 0);
 }
 
+void a_loss_can_end_a_mutex_whose_own_loss_has_led_to_it(const std::string& url) {
+    const int status = in_a_child([&] {
+        static distlock::server redis{url};
+        static distlock::mutex* outer = nullptr;
+        static distlock::mutex* inner = nullptr;
+        static std::atomic<bool> ended{false};
+        distlock::mutex_options how;
+        how.ttl = seconds{1};
+        how.on_loss = [](distlock::loss_reason) {
+            eventually([] { return ask("EXISTS inner") == 0; }); // nothing is renewed meanwhile
+            delete inner;
+            ended = true;
+        };
+        outer = new distlock::mutex{redis, "outer", how};
+        how.ttl = seconds{3};
+        how.on_loss = [](distlock::loss_reason) { delete outer; };
+        inner = new distlock::mutex{redis, "inner", how};
+        inner->lock();
+        outer->lock();
+        ask("DEL outer");
+        EXPECT(eventually([] { return ended.load(); }));
+    });
+    EXPECT(status == 0);
+}
+
 void a_loss_can_end_the_mutex_inside_lock(const std::string& url) {
     const int status = in_a_child([&] {
         static distlock::server redis{url};
@@ -415,14 +440,20 @@ void a_forked_child_closes_its_connections(const std::string& url) {
     };
     std::unique_ptr<distlock::server> redis{new distlock::server{url}};
     std::unique_ptr<distlock::mutex> inherited{new distlock::mutex{*redis, "forked:ends"}};
-    EXPECT(in_a_child([&] {
-               const int before = lowest_free_descriptor();
-               inherited->lock();
-               EXPECT(lowest_free_descriptor() != before);
-               inherited.reset();
-               redis.reset();
-               EXPECT(lowest_free_descriptor() == before);
-           }) == 0);
+    const distlock::mutex of_another_thread{*redis, "forked:stays"}; // the child never destroys it
+    for (const bool server_goes_first : {false, true}) {
+        EXPECT(in_a_child([&] {
+                   const int before = lowest_free_descriptor();
+                   if (server_goes_first) {
+                       redis.reset();
+                   }
+                   inherited->lock();
+                   EXPECT(lowest_free_descriptor() != before);
+                   inherited.reset();
+                   redis.reset();
+                   EXPECT(lowest_free_descriptor() == before);
+               }) == 0);
+    }
 }
 
 } // namespace
@@ -440,6 +471,7 @@ int main(int count, char** arguments) try {
     is_not_renewed_past_max_hold(redis);
     a_loss_is_told_and_numbers_grow(redis);
     a_loss_can_end_the_mutex(url);
+    a_loss_can_end_a_mutex_whose_own_loss_has_led_to_it(url);
     a_loss_can_end_the_mutex_inside_lock(url);
     a_loss_can_end_the_program(url);
     errors_say_what_to_do(redis, url);
