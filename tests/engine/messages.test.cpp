@@ -51,6 +51,14 @@ TEST_F(Messages, say_that_a_stop_was_requested) {
     EXPECT_EQ(lock.last_error(), "\"k\" at script: a stop was requested");
 }
 
+TEST_F(Messages, do_not_blame_the_server_for_an_attempt_that_a_stop_has_cut_short) {
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    std::stop_source source;
+    redis.expect(set(any())).meanwhile([&source] { source.request_stop(); }).fails(errc::unreachable);
+    lock.lock(source.get_token(), ec);
+    EXPECT_EQ(lock.last_error(), "\"k\" at script: a stop was requested");
+}
+
 TEST_F(Messages, carry_the_transports_reason) {
     blocking_lock lock{redis, "k", {.ttl = 10s}};
     redis.expect(set(any())).fails(errc::unreachable);
