@@ -45,7 +45,8 @@ for so long, and within about a third of the ttl when somebody deletes the lock.
 process, its children may get only KILL, and late if the machine has thousands of processes.)
 A command that stops only itself keeps the lock and the terminal, until with_lock gets TERM or HUP.
 Ctrl-C and Ctrl-Z work too, unless the command has taken the terminal over, as a shell does.
-Ctrl-Z does not suspend a command that has a process group of its own, as under timeout(1).
+Ctrl-Z does not suspend a command that has a process group of its own, as under timeout(1). A suspended
+with_lock does not notice a deleted lock, so such a command runs on for up to the ttl.
 A suspended with_lock wakes up when its command is over, releases the lock and exits.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
 ended the command, or with_lock has got TERM, that is ended too: by TERM, and by KILL after an eighth

@@ -38,9 +38,9 @@ struct lock_options {
     int replicas = 0;
     /// How long to wait for the replicas: less than the ttl. Over a transport of your own or a wrapper, also less than its time-out.
     std::chrono::milliseconds replica_timeout = std::chrono::milliseconds{100};
-    /// lock() fails when the server has given no useful answer for this long, or when grants that were lost, late or not replicated have kept coming for
-    /// this long. `unlimited`: it keeps trying. It also limits try_lock(), release() and
-    /// adopt(), so keep it above three of the connection's command time-outs; otherwise a lost answer can leave the key taken for its ttl.
+    /// lock() fails when the server has given no useful answer for this long, or when grants that were lost, late or not replicated have kept coming
+    /// for this long. `unlimited`: it keeps trying. It also limits try_lock(), release() and adopt(), so keep it above three of the connection's
+    /// command time-outs; otherwise a lost answer can leave the key taken for its ttl.
     std::chrono::milliseconds give_up_after = std::chrono::seconds{10};
     /// Is notified of what happens to the lock (observer.hpp). It must outlive the lock, and for an asio_lock the io_context. Null: no notifications.
     observer* observe = nullptr;

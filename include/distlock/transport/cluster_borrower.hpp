@@ -435,7 +435,7 @@ private:
 
     const std::shared_ptr<nodes> of_;
     std::shared_ptr<cluster_nodes<Clock>> here_ = of_->share();
-    process_mark process_{};                                               // the process that has used this object last
+    process_mark process_{};
     std::vector<std::pair<const node*, std::unique_ptr<server>>> servers_; // that were used so far
     std::deque<question> posted_;                                          // sent, but their replies were not received
     std::uint64_t sent_ = 0;

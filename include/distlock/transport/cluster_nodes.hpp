@@ -62,8 +62,7 @@ public:
             const auto begun = Clock::now();
             const auto enough = begun + longest_cluster_farewell;
             std::unique_lock guard{monitor_};
-            releases_.give_away(enough,
-                                {}); // first, because a redirection may have told us more than the next map does
+            releases_.give_away(enough, {}); // first, because a redirection may know better than the next map
             const auto doubted = releases_.masters();
             auto others = sources_;
             std::erase_if(others, [&](const node* each) {
@@ -96,6 +95,12 @@ public:
     void inherit(const cluster_nodes& parents) {
         for (const auto& each : parents.known()) {
             at(each);
+        }
+    }
+    /// Called in a forked child for its parent's object.
+    void leave_to_parent() const {
+        for (const node* each = newest_; each != nullptr; each = each->found_before) {
+            each->to->here(); // see conversation::leave_to_parent()
         }
     }
     /// Closes the shared connection to each node.
