@@ -9,10 +9,15 @@
 #include <array>
 #include <chrono>
 #include <cstddef>
+#include <deque>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <stop_token>
+#include <string>
+#include <string_view>
 #include <thread>
+#include <vector>
 
 namespace distlock::detail {
 namespace {
@@ -190,6 +195,73 @@ TEST(Crowds, the_next_one_is_woken) {
         EXPECT_TRUE(mine.wait(lease_clock::now() + 1min));
     }};
     first.reset();
+}
+
+/// Threads that wait behind a reader, which has the turn.
+class CrowdsWithReaders : public testing::Test {
+protected:
+    /// Notes who is woken.
+    struct clock : test::manual_clock {
+        struct monitor {
+            static void lock() noexcept {}
+            static void unlock() noexcept {}
+            static void wait_until(lease_clock::time_point) { meanwhile(); }
+            void notify_all() noexcept { woken.push_back(this); }
+        };
+        using thread = lease_clock::thread;
+        inline static std::vector<const void*> woken;
+        inline static std::function<void()> meanwhile;
+    };
+    using place = crowds<clock>::place;
+
+    /// In the order of arrival: 'r' is a reader, 'w' a writer, and 'o' a writer of another key.
+    void line_up(std::string_view kinds) {
+        for (const char each : kinds) {
+            all.emplace_back(waiting, each == 'o' ? "b" : "a", clock::now(), no_deadline, std::stop_token{}, false,
+                             each == 'r');
+        }
+    }
+    /// Returns the numbers of those whom this reader wakes.
+    std::string invited_by(std::size_t reader) {
+        clock::woken.clear();
+        all[reader].invite_readers();
+        std::string numbers;
+        for (std::size_t i = 0; i < all.size(); ++i) {
+            const auto is_in_place = [&](const void* bell) {
+                return std::less_equal<const void*>{}(&all[i], bell) && std::less<const void*>{}(bell, &all[i] + 1);
+            };
+            numbers += std::ranges::any_of(clock::woken, is_in_place) ? std::to_string(i) : "";
+        }
+        return numbers;
+    }
+
+    crowds<clock> waiting;
+    std::deque<place> all;
+};
+
+TEST_F(CrowdsWithReaders, each_reader_invites_the_next_two_that_are_not_asking_yet) {
+    line_up("rrorrrrr");
+    EXPECT_EQ(invited_by(0), "13");
+    EXPECT_EQ(invited_by(1), "45");
+    EXPECT_FALSE(all[3].wait({})); // the server has turned it away
+    EXPECT_EQ(invited_by(4), "36");
+}
+
+TEST_F(CrowdsWithReaders, nobody_is_invited_past_a_writer) {
+    line_up("rrwr");
+    EXPECT_EQ(invited_by(0), "1");
+    EXPECT_EQ(invited_by(1), "");
+}
+
+TEST_F(CrowdsWithReaders, an_invitation_ends_the_wait_but_does_not_give_the_turn) {
+    line_up("rr");
+    int sleeps = 0;
+    clock::meanwhile = [&] {
+        all[0].invite_readers();
+        clock::advance(std::chrono::seconds{++sleeps});
+    };
+    EXPECT_FALSE(all[1].wait(clock::now() + 1min));
+    EXPECT_EQ(sleeps, 1);
 }
 
 TEST(Crowds, a_stop_and_a_deadline_end_the_wait) {

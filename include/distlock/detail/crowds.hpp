@@ -20,6 +20,8 @@ namespace distlock::detail {
 
 /// The threads of one process that wait for locks at a server. Of those that wait for the same key, only one asks the server. When it
 /// leaves, next_waiter() chooses who takes over. Threads that need a connection for WAIT line up here too, under the empty key.
+///
+/// Readers would enter only one per round trip that way. So each one that has entered invites two more to ask.
 template <threading_clock Clock>
 class crowds {
 public:
@@ -50,12 +52,13 @@ public:
         /// `takes_over`: it follows a waiter of another queue, such as that of a process_lock. That one has passed the turn on before this one could
         /// arrive. So if it has waited longest, it asks too, or that queue could miss every release.
         place(crowds& in, std::string_view key, time_point from, time_point until, std::stop_token its_stop = {},
-              bool takes_over = false)
+              bool takes_over = false, bool reads = false)
             : since{from}
             , deadline{until}
             , stop{std::move(its_stop)}
             , in_{in}
-            , key_{key} {
+            , key_{key}
+            , reads_{reads} {
             const std::lock_guard guard{in_.monitor_};
             has_turn_ = std::ranges::none_of(in_.places_, [&](const place* each) {
                 return each->key_ == key_ && (!takes_over || each->since <= since);
@@ -72,12 +75,32 @@ public:
             }
         }
 
-        /// Waits until it is this thread's turn to ask. Returns false if that does not happen by `until`, or before a stop is requested.
+        /// Waits until it is this thread's turn to ask. Returns false if that does not happen by `until`, or before a stop or an invitation.
         bool wait(time_point until) {
-            while (!has_turn() && !stop.stop_requested() && Clock::now() < until) {
+            is_invited_ = false; // only now, so that nobody invites a reader that is asking already
+            while (!has_turn() && !is_invited_ && !stop.stop_requested() && Clock::now() < until) {
                 bell_.sleep_until(until, stop);
             }
             return has_turn();
+        }
+
+        /// For a reader that has the lock: ends the waits of the next two readers, unless a writer has waited longer. Their number doubles with
+        /// each round trip, and stops growing when the server turns them away.
+        void invite_readers() {
+            const std::lock_guard guard{in_.monitor_};
+            int left = 2;
+            for (place* const each : in_.places_) {
+                if (each == this || each->key_ != key_) {
+                    continue;
+                }
+                if (!each->reads_ || left == 0) {
+                    return;
+                }
+                if (!each->has_turn_ && !each->is_invited_.exchange(true)) {
+                    each->bell_.call();
+                    --left;
+                }
+            }
         }
 
         const time_point since;
@@ -95,7 +118,9 @@ public:
 
         crowds& in_;
         std::string_view key_;
+        bool reads_;
         bool has_turn_ = false;
+        std::atomic<bool> is_invited_{false};
         sleeper<Clock> bell_{};
     };
 

@@ -27,9 +27,10 @@ public:
 
     /// Returns a place among the threads that wait for the key.
     static auto stand_behind(std::string_view /*key*/, time_point /*since*/, time_point /*until*/,
-                             const std::stop_token& /*stop*/, bool /*takes_over*/) noexcept {
+                             const std::stop_token& /*stop*/, bool /*takes_over*/, bool /*reads*/) noexcept {
         struct always_first {
             static bool wait(time_point) noexcept { return true; }
+            static void invite_readers() noexcept {}
         };
         return always_first{};
     }
@@ -63,9 +64,9 @@ public:
     ~other_locks() = default;
 
     auto stand_behind(std::string_view key, time_point since, time_point until, const std::stop_token& stop,
-                      bool takes_over) {
+                      bool takes_over, bool reads) {
         auto& all = over_.waiting();
-        return typename std::remove_reference_t<decltype(all)>::place{all, key, since, until, stop, takes_over};
+        return typename std::remove_reference_t<decltype(all)>::place{all, key, since, until, stop, takes_over, reads};
     }
 
     lease_clock::duration latest_answer() { return over_.waiting().latest_answer; }

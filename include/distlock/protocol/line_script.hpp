@@ -13,7 +13,7 @@ namespace distlock::protocol {
 // ARGV[2]  our token
 // ARGV[3]  the ttl in ms. release: for how long the lock has to stay taken in ms (min_hold), or 0
 // ARGV[4]  ask: how many may hold the lock together, counting us: 1 for an exclusive lock, n for n permits, 1000000000 for readers
-// ARGV[5]  ask: for how long we have been waiting in us, or -1 if we are not going to wait
+// ARGV[5]  ask: for how long we have been waiting in us. If we want no place: -1 minus that time
 // ARGV[6]  ask: the time in ms within which we respond when we are called
 // A release has each lock's "waiting" and "asked" keys from ARGV[4] on. They seldom exist, and while a cluster moves a slot, it refuses
 // scripts that declare a missing key beside an existing one.
@@ -224,7 +224,9 @@ local function take_back()
 end
 
 local limit, waited, responds = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6])
-local function must_wait() return not ours and (holders >= limit or waiter(0)) end
+-- Without a place, we still go before those who began to wait after us.
+local function is_ahead(who) return who and (waited >= -1 or tonumber(call('zscore', waiting, who)) <= us + waited) end
+local function must_wait() return not ours and (holders >= limit or is_ahead(waiter(0))) end
 for i = 1, #KEYS, step do
   waiting, asked = KEYS[i + 1], KEYS[i + 2]
   look_at(i)
@@ -331,6 +333,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "96e98910430381f781b3fb729b5d7210391d90ab"};
+inline constexpr script line_script{line_text.text(), "cb8dd6236652b16f2163cd7bc4b559b718ef4bc7"};
 
 } // namespace distlock::protocol

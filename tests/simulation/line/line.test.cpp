@@ -301,7 +301,10 @@ struct mistake {
 TEST_F(Line, notices_planted_mistakes) {
     for (const auto& [name, text, replacement] : {
              mistake{"one too many may enter", "holders >= together", "holders > together"},
-             mistake{"a newcomer does not look at the line", "(holders >= limit or waiter(0))", "holders >= limit"},
+             mistake{"a newcomer does not look at the line", "(holders >= limit or is_ahead(waiter(0)))",
+                     "holders >= limit"},
+             mistake{"a reader without a place goes before an older waiter", "<= us + waited", "<= 0"},
+             mistake{"a reader without a place waits for a newer one", "waited >= -1 or", "true or"},
              mistake{"the dead keep their place", "tonumber(alive) > now", "true"},
              mistake{"asking again costs the place", "us - waited", "us"},
              mistake{"a waiting client gets no place", "call('zadd', waiting, 'NX', us - waited, token)", ""},

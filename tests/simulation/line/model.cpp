@@ -78,7 +78,8 @@ std::optional<std::int64_t> line_model::ask(const question& q) {
     }
     const auto may_enter = [&] {
         const bool is_full = !holders_.empty() && (alone_ || static_cast<std::int64_t>(holders_.size()) >= q.limit);
-        return find(q.token) == 1 || (!is_full && line_.empty());
+        const bool is_first = line_.empty() || (q.waited_us < -1 && now_us_ + q.waited_us < line_.front().since_us);
+        return find(q.token) == 1 || (!is_full && is_first);
     };
     if (gives_way_) {
         holders_.clear();

@@ -209,7 +209,9 @@ private:
     }
 
     void ask(client& who, bool waits) {
-        line_model::question q{who.token,       pick({30, 400, 4000}), who.limit, waits ? now_ - who.since : -1,
+        const auto waited = now_ - who.since;
+        const auto without_place = who.limit == line_model::readers ? -1 - waited : -1;
+        line_model::question q{who.token,       pick({30, 400, 4000}), who.limit, waits ? waited : without_place,
                                pick({50, 350}), who.locks.size() > 1};
         const bool fenced = one_in(3);
         const auto got = run_script(who, "ask", {q.ttl, q.limit, q.waited_us, q.responds}, fenced);

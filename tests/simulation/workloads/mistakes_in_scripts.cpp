@@ -49,7 +49,7 @@ const registered_mistakes all{
       "if not held then return 0 end\nlocal fence"}},
     {"adopt_cuts_the_lease", "watched_lock", {"local left = math.max(redis.call", "local left = math.min(redis.call"}},
     // The line. (Most mistakes there only make others wait a little longer. line/line.test.cpp finds those.)
-    {"barges_in", "fair_lock", {"(holders >= limit or waiter(0))", "holders >= limit"}},
+    {"barges_in", "fair_lock", {"(holders >= limit or is_ahead(waiter(0)))", "holders >= limit"}},
     {"called_and_the_lock_kept_for_long", "fair_lock", {"hold(who, together, responds)", "hold(who, together, 60000)"}},
     {"handed_over_without_a_new_number",
      "fair_lock",
