@@ -95,6 +95,15 @@ bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
     return lock.try_lock(stop); // waits longer for an answer: one that comes just after the deadline is no outage
 }
 
+/// A lease counts from before the connection was made. After an outage, too little of it may be left for the command to start.
+template <class Lock>
+void renew_late_grant(Lock& lock, const options& chosen, const std::stop_token& stop) {
+    keep_trying(lock.valid_until(), [&] {
+        std::error_code ec;
+        return lock.remaining() > chosen.ttl / 2 || stop.stop_requested() || lock.extend(ec) || !ec;
+    });
+}
+
 /// Signals do not end it: a service that is stopped should not leave its lock taken.
 template <class Lock>
 distlock::release_outcome release(Lock& lock, const options& chosen) {
@@ -203,6 +212,7 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     if (!acquired) {
         return chosen.conflict_exit_code;
     }
+    renew_late_grant(lock, chosen, stop);
     if (command.ends_within(0ms) && !stop.stop_requested()) {
         release_token(redis, chosen, std::string{lock.token()}, 0ms);
         complain(chosen, "the process that watches over the command has ended, so the command is not started");

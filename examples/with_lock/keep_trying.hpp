@@ -18,7 +18,7 @@ inline std::chrono::milliseconds time_to_undo(const distlock::hiredis_options& l
     return longest_outage + (limits.tls ? 4 : 1) * limits.connect_timeout + next_connection;
 }
 
-/// Repeats a release for some time, because nobody does once this process has ended. `is_over` tries once. Returns its last result.
+/// Repeats a command for some time, above all a release: nobody does that once this process has ended. `is_over` tries once. Returns its last result.
 template <class Clock = distlock::lease_clock, class Try>
 bool keep_trying(distlock::lease_clock::time_point lease_ends_at, Try is_over) {
     using namespace std::chrono_literals;

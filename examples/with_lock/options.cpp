@@ -45,8 +45,9 @@ for so long, and within about a third of the ttl when somebody deletes the lock.
 process, its children may get only KILL, and late if the machine has thousands of processes.)
 A command that stops only itself keeps the lock and the terminal, until with_lock gets TERM or HUP.
 Ctrl-C and Ctrl-Z work too, unless the command has taken the terminal over, as a shell does.
-Ctrl-Z does not suspend a command that has a process group of its own, as under timeout(1). A suspended
-with_lock does not notice a deleted lock, so such a command runs on for up to the ttl.
+Ctrl-Z does not suspend a command that is just being started, nor one that has a process group of its
+own, as under timeout(1). A suspended with_lock does not notice a deleted lock, so such a command runs
+on for up to the ttl.
 A suspended with_lock wakes up when its command is over, releases the lock and exits.
 What the command leaves running in the background is left alone, and has no lock; but if a signal has
 ended the command, or with_lock has got TERM, that is ended too: by TERM, and by KILL after an eighth
@@ -58,7 +59,7 @@ If the first gets KILL, the second ends the command, if that still runs, and rel
 caller does not wait for that, so a lock around this one may be released before the command has ended.
 (If the command is an interactive shell, the calling shell may lose its terminal then, and exit.)
 KILL or Ctrl-Z while the grant is on its way leaves the lock taken until its ttl is over. So may KILL
-while the server does not answer for over 5 s, because the second process has to connect first.
+while the server or the name service is away for over 5 s, because the second process has to connect first.
 If the second gets KILL while the command runs, the first kills all its children, also those that it
 has inherited by "exec with_lock". with_lock cannot end another user's processes: write
 "sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".

@@ -25,6 +25,6 @@ foreach(case IN ITEMS sale choice no_lock flags terminal interrupted killed own_
 endforeach()
 foreach(case IN ITEMS exclusion fair together exit_codes command inspect signals killed deleted taken outage renewed_unheard unnoticed terminal suspended
                  nested hidden others few_files no_queued_signals full_stderr blip undo installed tls cluster refused no_server flags
-                 before_the_fork not_started one_try)
+                 before_the_fork not_started late_grant one_try)
     distlock_example_test(with_lock ${case})
 endforeach()

@@ -925,6 +925,26 @@ not_started)
     cli acl setuser default +pexpire >"$folder/acl"
     eventually lock_is_free
     ;;
+late_grant)
+    # The grant has less time left than the command needs to start.
+    start_server
+    [[ $(cli info server) != *redis_version:6* ]] || exit 77 # a pause holds up its logins too
+    "$with_lock" job -- true                                 # now the server knows the scripts
+    has_asked() { [[ $(cli info clients) == *blocked_clients:1* ]]; }
+    is_nearly_over() { (($(cli pttl job) < 1900)); }
+    cli client pause 100000 write >"$folder/pause"
+    start --ttl 8s job -- touch "$folder/ran"
+    eventually has_asked
+    kill -STOP "$pid"
+    cli client unpause >"$folder/pause"
+    eventually is_nearly_over
+    cli client pause 100000 write >"$folder/pause" # or the first renewal could be in time by luck
+    kill -CONT "$pid"
+    eventually has_asked
+    cli client unpause >"$folder/pause"
+    ends 'a with_lock that hears of its grant late' 0
+    [[ -e $folder/ran ]] || fail 'the command has not run'
+    ;;
 one_try)
     # A signal ends it, although a server that hangs gets 5 s for the login. A busy machine gets further chances.
     start_server
