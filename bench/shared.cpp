@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: MIT
 //
-// Clients of one read_write_lock that lock it again and again, for 1 ms each time. One lock in ten is for writing.
+// Threads that share a connection, and use one read_write_lock.
 #include "benchmarks.hpp"
 
+#include "support/fault_proxy.hpp"
 #include "support/redis_server.hpp"
 
 #include "distlock/hiredis.hpp"
@@ -28,6 +29,7 @@ using namespace std::chrono_literals;
 using clock = std::chrono::steady_clock;
 constexpr auto length = 3s;
 
+/// They lock again and again, for 1 ms each time. One lock in ten is for writing.
 void readers_and_writers(benchmark::State& state, int clients) {
     const test::redis_server server;
     auto admin = server.connect_admin();
@@ -80,9 +82,40 @@ void readers_and_writers(benchmark::State& state, int clients) {
     state.counters[column::longest_wait] = std::chrono::duration<double, std::milli>{longest}.count();
 }
 
+/// Measures how many round trips it takes until all readers have entered after a writer.
+void readers_behind_a_writer(benchmark::State& state, int readers) {
+    constexpr auto round_trip = 10ms;
+    const test::redis_server server;
+    test::fault_proxy network{server};
+    network.on(test::at_command::every(), test::fault::delay_reply(round_trip));
+    hiredis_connection redis{network.url_unix()};
+    read_write_lock writer{redis, "bench:shared", {.ttl = 60s}};
+    std::vector<double> trips;
+    for ([[maybe_unused]] auto _ : state) {
+        writer.lock();
+        std::vector<std::jthread> threads;
+        for (int i = 0; i < readers; ++i) {
+            threads.emplace_back([&] {
+                read_write_lock lock{redis, "bench:shared", {.ttl = 60s}};
+                const std::shared_lock reads{lock};
+            });
+        }
+        std::this_thread::sleep_for(500ms); // until all of them wait
+        const auto released = clock::now();
+        writer.unlock();
+        threads.clear();
+        trips.push_back(std::chrono::duration<double>{clock::now() - released} / round_trip);
+    }
+    state.counters[column::trips] = percentile(trips, 50);
+}
+
 } // namespace
 
 void register_shared() {
+    for (const int readers : {10, 100, 1000}) {
+        const auto name = std::to_string(readers) + " readers behind a writer, 10 ms away";
+        benchmark::RegisterBenchmark(name.c_str(), readers_behind_a_writer, readers)->Iterations(5);
+    }
     for (const int clients : {1, 10, 100}) {
         const auto name = std::to_string(clients) + " clients, 90 % readers, 1 ms inside";
         benchmark::RegisterBenchmark(name.c_str(), readers_and_writers, clients)->Iterations(1);

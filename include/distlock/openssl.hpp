@@ -42,8 +42,8 @@ namespace distlock {
 /// then. Each handshake takes a millisecond or two from the thread that loads, so dozens of clients slow a restart down, and a hundred may stall it.
 ///
 /// This keeps OpenSSL from cleaning up at exit(), unless the program has used OpenSSL before. If yours does, begin it with
-/// `OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr)`, or destroy all locks and watchdogs before it exits. Otherwise a watchdog that is connecting
-/// during exit() can crash, and a global lock cannot connect for its release.
+/// `OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr)`, or destroy all locks, watchdogs and connections before it exits. Otherwise a watchdog that
+/// is connecting during exit() can crash, and a global lock or connection cannot connect for a release.
 struct openssl {
     std::string ca_file{};          ///< authorities to trust; if this and ca_directory are empty: those of the system
     std::string ca_directory{};     ///< the same, as a directory prepared by `openssl rehash`

@@ -100,6 +100,28 @@ TEST_F(ReadWriteLock, a_waiting_writer_keeps_new_readers_out_and_is_next) {
     reader.unlock_shared();
 }
 
+TEST_F(ReadWriteLock, keeps_writers_alone_and_serves_everybody_when_threads_share_a_connection) {
+    constexpr int all = 16; // a writer counts as that many
+    std::atomic<int> inside{0};
+    {
+        std::vector<std::jthread> threads;
+        for (int i = 0; i < all; ++i) {
+            threads.emplace_back([&, i] {
+                read_write_lock lock{redis, "k", ten_seconds};
+                for (int turn = i; turn < i + 20; ++turn) {
+                    const int room = turn % 10 == 0 ? all : 1;
+                    room == all ? lock.lock() : lock.lock_shared();
+                    EXPECT_LE(inside += room, all);
+                    std::this_thread::yield();
+                    inside -= room;
+                    room == all ? lock.unlock() : lock.unlock_shared();
+                }
+            });
+        }
+    }
+    expect_no_keys();
+}
+
 TEST_F(ReadWriteLock, one_lease_of_several_ends_without_the_others) {
     read_write_lock brief{redis, "k", {.ttl = 50ms}};
     read_write_lock longer{redis, "k", ten_seconds};
