@@ -1669,7 +1669,13 @@ TEST(asio_context, AContextThatEndsAfterItsClusterMasterWasReplacedLeavesNoKeyAt
     for (std::size_t each = 0; each < 6; ++each) {
         ASSERT_TRUE(each == old || test::eventually([&] { return whole.master_of(slot, each) == old + 3; }));
     }
-    programs.clear();
+    for (; !programs.empty(); programs.pop_front()) {
+        for (std::size_t each = 0; each < 6; ++each) {
+            if (each != old) { // the map takes longer than a context usually allows
+                whole.connect_admin(each).command({"CLIENT", "PAUSE", "250"});
+            }
+        }
+    }
     EXPECT_TRUE(test::eventually([&] { return keys() < 3; }));
 }
 
