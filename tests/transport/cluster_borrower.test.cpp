@@ -1238,6 +1238,15 @@ TEST_F(ClusterAtTheEnd, nodes_that_are_silent_get_half_a_second) {
     EXPECT_LE(took, 1200ms); // and each connection a moment for its answer
 }
 
+TEST_F(ClusterAfterRelease, at_the_end_a_node_that_is_only_in_the_urls_is_asked_if_no_other_is_left) {
+    std::optional<transport> ending{std::make_shared<transport::nodes>([this] { return make_nodes(); })};
+    ending->entrust(std::array<std::string_view, 2>{"DEL", "last"}, no_deadline, ec);
+    servers[0].is_silent = true;
+    master = 5;
+    ending.reset();
+    EXPECT_EQ(keys_sent_to(5, "DEL"), keys{"last"});
+}
+
 TEST_F(ClusterAfterRelease, one_command_that_the_old_master_redirects_is_enough) {
     hand_over_to(5);
     lock.execute(std::array<std::string_view, 2>{"DEL", "command"}, no_deadline, ec);

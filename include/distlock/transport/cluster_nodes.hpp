@@ -56,7 +56,8 @@ public:
     cluster_nodes(const cluster_nodes&) = delete;
     cluster_nodes& operator=(const cluster_nodes&) = delete;
     /// Asks for the slot map once more if there were releases, because a master that has just been replaced may have got them. Such a master may not
-    /// know that yet, so only the other nodes are asked. A URL may be a second name of that master, so they have to be on the map.
+    /// know that yet, so only the other nodes are asked. A URL may be a second name of that master, so nodes that no map has listed are
+    /// only asked if there are no others.
     ~cluster_nodes() {
         try {
             const auto begun = Clock::now();
@@ -65,9 +66,11 @@ public:
             releases_.give_away(enough, {}); // first, because a redirection may know better than the next map
             const auto doubted = releases_.masters();
             auto others = sources_;
-            std::erase_if(others, [&](const node* each) {
-                return !ever_listed_.contains(each) || std::ranges::count(doubted, each) > 0;
-            });
+            std::erase_if(others, [&](const node* each) { return std::ranges::count(doubted, each) > 0; });
+            const auto is_unlisted = [this](const node* each) { return !ever_listed_.contains(each); };
+            if (!std::ranges::all_of(others, is_unlisted)) {
+                std::erase_if(others, is_unlisted);
+            }
             if (!doubted.empty()) {
                 search(guard, others, 0, begun + longest_cluster_farewell / 2, {});
                 releases_.give_away(enough, enough);
