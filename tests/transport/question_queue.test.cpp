@@ -583,6 +583,18 @@ TEST_F(QuestionQueue, a_release_during_the_login_is_only_repeated_if_it_found_no
     EXPECT_TRUE(given_back->is_free());
 }
 
+// Its own lock may have taken the key again between the two.
+TEST_F(QuestionQueue, a_release_that_has_found_no_key_reports_that_even_if_its_repetition_finds_an_owner) {
+    for (const auto& [first, reported] : {std::pair{0, 0}, std::pair{-1, -1}}) {
+        const auto given_back = release();
+        all.note_gone(all.next_octets(1, true, {}).size());
+        EXPECT_TRUE(hear(reply::integer(first)));
+        send();
+        EXPECT_TRUE(hear(reply::integer(-1)));
+        EXPECT_TRUE(given_back->answer.is_integer(reported));
+    }
+}
+
 TEST_F(QuestionQueue, an_error_is_final_for_other_commands_and_for_a_key_that_is_no_lock) {
     const auto asked = ask({"GET", "a"});
     const auto given_back = release();

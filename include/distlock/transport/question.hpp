@@ -48,7 +48,7 @@ struct question {
         replies = is_asking ? 2 : 1; // ASKING has its own
         patience = longest_silence;
         blocks_for = {};
-        is_release = takes_a_lock = was_refused = was_repeated = was_kept = has_missed_text = false;
+        is_release = takes_a_lock = was_refused = was_repeated = found_no_key = was_kept = has_missed_text = false;
         is_wanted = true;
         script = nullptr;
         undoes.reset();
@@ -144,6 +144,7 @@ struct question {
     bool lacks_a_right = false;  ///< a release that the server has last refused for that reason
     bool was_sent_early = false; ///< before the login was complete
     bool was_repeated = false;   ///< for that reason
+    bool found_no_key = false;   ///< before it was repeated
     bool was_kept = false;       ///< a release that a master has answered; any further one only gets it as a precaution
     std::uint32_t cuts = 0;      ///< how often the server has closed the connection under a large release
     /// For a release: the attempt whose reply its caller has missed.

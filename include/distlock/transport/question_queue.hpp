@@ -178,9 +178,13 @@ public:
                 give_up_forbidden(whose->coming.text(), now);
             }
         }
+        if (whose->found_no_key && whose->coming.is_integer(-1)) { // the new owner may be the same lock object
+            whose->coming = reply::integer(0);
+        }
         if (whose->was_sent_early && !whose->coming.is_integer(1) && !std::exchange(whose->was_repeated, true)) {
             // This release may have overtaken an older command on the previous connection. That connection is closed by now, so release again.
             // Once is enough, and a backlog that outlasts each connection would otherwise never shrink.
+            whose->found_no_key = whose->coming.is_integer(0);
             whose->sent_at = {};
             unsent_.push_back(std::move(whose));
         } else if (whose->is_release && whose->coming.is_error() &&
