@@ -22,6 +22,7 @@ namespace distlock {
 ///
 /// A member's call on a lock waits for another thread's call on it. If that thread runs a callback too, the two may be waiting for each other. So
 /// the wait ends after 3 s: the call fails with errc::invalid_argument, and unlock() leaves the lock held. The same goes for any call during acquired().
+/// If the other thread is waiting for the lock, the call fails at once.
 ///
 /// Keep the members short. While one runs, the other threads of a process_lock wait, even if the lock is free.
 ///

@@ -146,7 +146,7 @@ public:
     /// that locks, or by the ttl. Fails with std::errc::operation_not_permitted if the calling thread does not own the lock.
     release_outcome release() {
         if (!may_let_go()) {
-            throw std::system_error{not_ours(), "release " + detail::in_quotes(key())};
+            throw std::system_error{not_ours(), "release " + detail::in_quotes(key()) + complaint_about_thread};
         }
         const detail::scope_exit after{[this] { turn_.end(); }};
         left_at_ = Clock::now();
@@ -166,7 +166,7 @@ public:
     /// As Lock::extend(), for the ttl in its options. Fails with std::errc::operation_not_permitted if the calling thread does not own the lock.
     bool extend() {
         if (!turn_.is_mine()) {
-            throw std::system_error{not_ours(), "extend " + detail::in_quotes(key())};
+            throw std::system_error{not_ours(), "extend " + detail::in_quotes(key()) + complaint_about_thread};
         }
         return lock_.extend();
     }
@@ -212,6 +212,8 @@ private:
     static release_outcome outcome_of(std::optional<release_outcome> its) noexcept {
         return its.value_or(release_outcome::unknown);
     }
+    static constexpr auto complaint_about_thread =
+        ": this thread does not own the lock, or is just taking or leaving it";
     static std::error_code not_ours() noexcept { return std::make_error_code(std::errc::operation_not_permitted); }
 
     bool acquire(const detail::wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why) {

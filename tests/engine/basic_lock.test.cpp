@@ -167,6 +167,20 @@ void in_callback_of_another_lock(std::function<void()> call) {
     detail::notices{"other", nullptr}.tell_of_loss(stop, loss_reason::taken);
 }
 
+// Waiting would stop the watchdog.
+TEST_F(BasicLock, a_callback_is_refused_at_once_while_another_thread_waits_for_the_lock) {
+    const auto calls = [this] {
+        in_callback_of_another_lock([this] {
+            EXPECT_FALSE(lock.extend(ec));
+            EXPECT_EQ(lock.last_error(), "\"k\": two threads have used this lock at once, one of them from a callback");
+        });
+    };
+    redis.expect(set(capture(token))).meanwhile([&] { second.start(calls); });
+    lock.lock();
+    EXPECT_FALSE(second.had_to_wait());
+    expect_release();
+}
+
 TEST_F(BasicLock, locking_is_refused_during_another_threads_call) {
     in_callback_of_another_lock([this] { lock.unlock(); }); // is over, and changes nothing
     expect_adoption().meanwhile([this] { second.start([this] { lock.lock(ec); }); });

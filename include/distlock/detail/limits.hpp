@@ -68,7 +68,7 @@ inline std::string_view complaint_about(const lock_options& options) noexcept {
     if (options.replicas < 0 ||
         (options.replicas > 0 &&
          (options.replica_timeout <= std::chrono::milliseconds::zero() || options.replica_timeout >= options.ttl))) {
-        return "replicas is negative, or replica_timeout is not between 0 and the ttl";
+        return "replicas is negative, or replica_timeout (by default 100 ms) is not between 0 and the ttl";
     }
     if (options.give_up_after < std::chrono::milliseconds::zero()) {
         return "give_up_after is negative";
