@@ -1671,8 +1671,8 @@ TEST(asio_context, AContextThatEndsAfterItsClusterMasterWasReplacedLeavesNoKeyAt
     }
     for (; !programs.empty(); programs.pop_front()) {
         for (std::size_t each = 0; each < 6; ++each) {
-            if (each != old) { // the map takes longer than a context usually allows
-                whole.connect_admin(each).command({"CLIENT", "PAUSE", "250"});
+            if (each != old) { // the map only comes after the release has timed out
+                whole.connect_admin(each).command({"CLIENT", "PAUSE", "1250"});
             }
         }
     }

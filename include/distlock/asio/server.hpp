@@ -57,9 +57,6 @@ struct asio_server {
     explicit asio_server(std::shared_ptr<fibers> its, Arguments&&... how)
         : on{std::move(its)}
         , conn{over_asio(std::forward<Arguments>(how))...} {
-        if constexpr (exchange<Conn>::is_cluster) {
-            on->prolong_farewell(longest_cluster_farewell);
-        }
         fiber_clock::thread::home = on.get();
         dog.emplace(conn);
         fiber_clock::thread::home = nullptr;
@@ -85,8 +82,11 @@ private:
         if (options.tls && !(options.tls = options.tls->over(options.streams))) {
             complain("this kind of TLS has no over(), so it cannot run on an event loop");
         }
-        if (options.tls) {
-            on->prolong_farewell(std::min<lease_clock::duration>(options.command_timeout, longest_backlog));
+        const auto time_out = std::min<lease_clock::duration>(options.command_timeout, longest_backlog);
+        if (exchange<Conn>::is_cluster) { // a release only looks for the next master after it has timed out
+            on->prolong_farewell(time_out + longest_cluster_farewell);
+        } else if (options.tls) {
+            on->prolong_farewell(time_out);
         }
         return options;
     }
