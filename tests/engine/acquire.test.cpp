@@ -603,6 +603,22 @@ TEST_F(Acquire, waits_for_sentinels_to_replace_a_master_that_cannot_save) {
     EXPECT_TRUE(lock.owns_lock());
 }
 
+TEST_F(Acquire, a_server_that_cannot_save_is_an_outage_only_for_a_call_that_has_found_the_lock_busy) {
+    const auto cannot_save = reply::error("MISCONF Redis is configured to save RDB snapshots");
+    blocking_lock lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(any())).answers(reply::nil());
+    redis.expect_any("EVALSHA").answers(reply::nil()); // who holds it
+    redis.expect(set(any())).answers(cannot_save);
+    redis.expect(set(any())).answers(cannot_save).after(10s);
+    lock.lock(ec);
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_EQ(redis.calls().size(), 4U);
+
+    redis.expect(set(any())).answers(cannot_save);
+    lock.lock(ec);
+    EXPECT_EQ(ec, errc::refused);
+}
+
 struct refusal {
     const char* text;
     bool passes;

@@ -19,11 +19,13 @@
 #include <hiredis/hiredis.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <cstddef>
 #include <filesystem>
 #include <memory>
 #include <mutex>
+#include <stop_token>
 #include <string>
 #include <string_view>
 #include <system_error>
@@ -268,6 +270,36 @@ TEST_F(Refusals, SavingFails) {
     hiredis_connection conn{broken.url_unix()};
     lock_type lock{conn, "k", {.give_up_after = soon}};
     expect_refused(lock, "MISCONF");
+}
+
+TEST_F(Refusals, AWaiterOutlastsASaveThatFails) {
+    const test::temp_dir scratch;
+    const auto gone = scratch.path() / "gone";
+    std::filesystem::create_directory(gone);
+    redis_server broken{{.args = {"--dir", gone.string(), "--save", "3600", "1"}}};
+    std::filesystem::remove_all(gone);
+    auto admin = broken.connect_admin();
+    admin.command({"SET", "k", "another owner"});
+    hiredis_connection conn{broken.url_unix()};
+    redis_lock standby{conn, "k", {.give_up_after = unlimited}};
+    std::error_code trouble;
+    std::atomic<bool> has_returned{false};
+    const std::jthread waits{[&](const std::stop_token& stop) {
+        standby.lock(stop, trouble);
+        has_returned = true;
+    }};
+    ASSERT_TRUE(eventually([&] { return admin.info("blocked_clients") == "1"; }));
+    admin.command({"BGSAVE"});
+    const auto refused_often = [&] {
+        const auto counts = admin.command({"INFO", "errorstats"}).text();
+        const auto at = counts.find("MISCONF:count=");
+        return at != counts.npos && std::stoi(counts.substr(counts.find('=', at) + 1)) > 5;
+    };
+    ASSERT_TRUE(eventually(refused_often));
+    admin.command({"CONFIG", "SET", "save", ""});
+    admin.command({"DEL", "k"});
+    ASSERT_TRUE(eventually([&] { return has_returned.load(); }));
+    EXPECT_FALSE(trouble) << standby.last_error();
 }
 
 TEST_F(Refusals, BusyWithAScript) {
