@@ -38,11 +38,12 @@ The command finds the lock's key in DISTLOCK_KEY, and in DISTLOCK_FENCE a number
 that of every earlier owner: storage that refuses smaller numbers is safe from late writes. (There is
 none with --shared, or with any --permits.)
 
-The command never runs on without the lock. If the lock cannot be renewed, the command and all that it
+The command is not left running without the lock. If the lock cannot be renewed, the command and all that it
 has started get TERM before the lease is over (when a quarter of the ttl is left, 10 s at most), and KILL
 after half of that time. The same happens when with_lock is killed, when it stays suspended (Ctrl-Z)
 for so long, and within about a third of the ttl when somebody deletes the lock. (Where /proc hides a
 process, its children may get only KILL, and late if the machine has thousands of processes.)
+A server that restarts without its data has deleted the lock: two commands can overlap for that long.
 A command that stops only itself keeps the lock and the terminal, until with_lock gets TERM or HUP.
 Ctrl-C and Ctrl-Z work too, unless the command has taken the terminal over, as a shell does.
 Ctrl-Z does not suspend a command that is just being started, nor one that has a process group of its

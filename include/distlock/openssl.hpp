@@ -23,7 +23,7 @@
 
 namespace distlock {
 
-/// TLS by OpenSSL, for the option `tls` of any connection:
+/// TLS by OpenSSL, for the option `tls` of any connection (include the connection's header too):
 ///
 ///     distlock::hiredis_connection redis{"rediss://cache.example.net:6380", {.tls = distlock::openssl{.ca_file = "ca.pem"}}};
 ///

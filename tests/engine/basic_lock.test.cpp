@@ -153,7 +153,7 @@ TEST_F(BasicLock, while_one_thread_waits_for_the_lock_the_calls_of_another_are_r
         EXPECT_EQ(of_extend, errc::invalid_argument);
         EXPECT_FALSE(lock.adopt("t", of_adopt));
         EXPECT_EQ(of_adopt, errc::invalid_argument);
-        EXPECT_NE(lock.last_error().find("two threads"), std::string::npos);
+        EXPECT_NE(lock.last_error().find("two threads have used this lock at once: give each"), std::string::npos);
     };
     redis.expect(set(capture(token))).meanwhile([&] { second.start(calls); });
     lock.lock();
