@@ -1694,7 +1694,7 @@ protected:
                 found.epoch = 1;
                 return found;
             },
-            "mymaster", [this](std::uint64_t, auto) { return is_promoted; });
+            "mymaster", [this](const endpoint& of, std::uint64_t, auto) { return is_promoted && of.port != 1; });
         with = std::make_unique<talk>(std::move(to));
         open();
     }
@@ -1708,7 +1708,7 @@ protected:
     }
 
     std::optional<endpoint> master = endpoint{};
-    bool is_promoted = false; // a replica
+    bool is_promoted = false; // a replica, at port 1
     std::string refusal;
     std::function<void()> while_searching;
     int searches = 0;

@@ -944,6 +944,34 @@ TEST_P(SentinelsAtTheEnd, it_follows_the_one_that_knows_a_newer_master_although_
     EXPECT_EQ(releases_at(new_master), 1);
 }
 
+// SENTINEL MONITOR points them to a master without raising the epoch. If they are set up anew, it goes back to 0.
+TEST_P(SentinelsAtTheEnd, it_follows_them_to_another_master_of_the_same_epoch) {
+    name(new_master, 1, sentinels);
+    EXPECT_LT(milliseconds_to_end(), 2000);
+    EXPECT_EQ(releases_at(new_master), 1);
+}
+
+TEST_P(SentinelsAtTheEnd, it_follows_them_to_another_master_of_an_earlier_epoch) {
+    name(new_master, 0, sentinels);
+    EXPECT_LT(milliseconds_to_end(), 2000);
+    EXPECT_EQ(releases_at(new_master), 1);
+}
+
+TEST_P(SentinelsAtTheEnd, it_goes_on_to_the_latest_master_if_a_near_sentinel_has_missed_the_second_failover) {
+    constexpr std::size_t between = 0;
+    at[between].answer = at[new_master].answer;
+    name(between, 2, sentinels.first(1));
+    sentinels[0].round_trip = {};
+    name(new_master, 3, sentinels.subspan(1));
+    EXPECT_LT(milliseconds_to_end(), 2000);
+    EXPECT_EQ(releases_at(new_master), 1);
+}
+
+TEST_P(SentinelsAtTheEnd, it_does_not_wait_because_some_know_the_master_by_another_name) {
+    name(new_master, 1, sentinels.subspan(1));
+    EXPECT_LE(milliseconds_to_end(), 6 * GetParam());
+}
+
 TEST_P(SentinelsAtTheEnd, it_does_not_wait_for_the_rest_of_a_failover_or_a_sentinel_that_is_out_of_date) {
     lead_failover(GetParam() == 0 ? "update_config" : "reconf_slaves");
     name(new_master, 0, sentinels.subspan(1, 1));

@@ -156,12 +156,12 @@ TEST_F(Session, allows_more_time_for_tls_after_a_handshake_that_was_too_slow) {
 
 TEST_F(Session, asks_for_a_successor_only_if_it_can_and_knows_the_epoch) {
     session to{{}, {}, nullptr};
-    EXPECT_FALSE(to.look_for_successor(1, {}));
+    EXPECT_FALSE(to.look_for_successor({}, 1, {}));
     to.find_by([](bool, auto, std::string&, bool&) { return search_result{}; }, "mymaster",
-               [](std::uint64_t epoch, auto) { return epoch < 2; });
-    EXPECT_TRUE(to.look_for_successor(1, {}));
-    EXPECT_FALSE(to.look_for_successor(2, {}));
-    EXPECT_FALSE(to.look_for_successor(std::nullopt, {}));
+               [](const endpoint&, std::uint64_t epoch, auto) { return epoch < 2; });
+    EXPECT_TRUE(to.look_for_successor({}, 1, {}));
+    EXPECT_FALSE(to.look_for_successor({}, 2, {}));
+    EXPECT_FALSE(to.look_for_successor({}, std::nullopt, {}));
 }
 
 TEST_F(Session, with_sentinels_works_up_to_a_long_connect_timeout) {

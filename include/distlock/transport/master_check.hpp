@@ -30,11 +30,14 @@ public:
         : session_{of} {}
 
     /// Called before note_login(). True if the master has changed since the last login, even if that one has come back meanwhile.
-    bool has_failed_over() const noexcept { return !is_same(master_, session_.server()) || epoch_ != session_.epoch(); }
+    bool has_failed_over() const noexcept {
+        return !is_same_server(master_, session_.server()) || epoch_ != session_.epoch();
+    }
     /// How often that was so, after the first login.
     std::uint64_t failovers() const noexcept { return failovers_; }
 
-    /// That of the last login.
+    /// Those of the last login.
+    const endpoint& master() const noexcept { return master_; }
     std::optional<std::uint64_t> epoch() const noexcept { return epoch_; }
 
     /// True if a check has found another master since the last login.
@@ -47,7 +50,7 @@ public:
         ++logins_;
         master_ = session_.server();
         epoch_ = session_.epoch();
-        if (is_same(master_, left_for_)) { // so that was no false alarm
+        if (is_same_server(master_, left_for_)) { // so that was no false alarm
             left_for_ = {};
         }
         pending_ = nullptr;
@@ -165,21 +168,18 @@ private:
             return false;
         }
         no_waiting_until_ = {};
-        if (is_same(*found.master, master_)) {
+        if (is_same_server(*found.master, master_)) {
             // After a failover and back, it may have copied keys from a server that has missed our releases.
             return epoch_ && found.epoch > epoch_;
         }
         // The sentinel may be out of date if we have left the master for this server before, and came back.
-        if (is_same(*found.master, left_for_) && !asks_others) {
+        if (is_same_server(*found.master, left_for_) && !asks_others) {
             asks_others_ = true;
             check_at_ = now;
             return false;
         }
         left_for_ = *found.master;
         return true;
-    }
-    static bool is_same(const endpoint& one, const endpoint& other) noexcept {
-        return one.host == other.host && one.port == other.port;
     }
 
     const session& session_;

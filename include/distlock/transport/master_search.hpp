@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/endpoint.hpp"
 #include "distlock/transport/connections.hpp"
 #include "distlock/transport/inquiry.hpp"
 #include "distlock/transport/session.hpp"
@@ -141,8 +142,12 @@ private:
 
 /// A session::successor_search. Asks all sentinels, because only the one that leads a failover knows of it at first. One that gives no answer is
 /// asked once more: a packet may have been late, or our idle connection to it may have died silently.
+///
+/// Sentinels that were set up anew, or pointed to another master, show no later epoch. Then it is enough that none of them names ours. One that
+/// names another is not enough: it may be out of date, or know our master by another name.
 template <threading_clock Clock>
-bool look_for_successor(sentinel_set<Clock>& among, std::uint64_t epoch, lease_clock::time_point until) {
+bool look_for_successor(sentinel_set<Clock>& among, const endpoint& master, std::uint64_t epoch,
+                        lease_clock::time_point until) {
     if (among.epoch > epoch) {
         return true;
     }
@@ -155,6 +160,8 @@ bool look_for_successor(sentinel_set<Clock>& among, std::uint64_t epoch, lease_c
         asked.push_back(ask(i));
     }
     std::vector<bool> is_asked_again(asked.size());
+    bool is_ours_named = false;
+    bool is_another_named = false;
     while (!std::ranges::all_of(asked, &inquiry<Clock>::is_over) && Clock::now() < until) {
         for (std::size_t i = 0; i < asked.size(); ++i) {
             const auto found = asked[i]->wait(Clock::now() + turn);
@@ -164,6 +171,9 @@ bool look_for_successor(sentinel_set<Clock>& among, std::uint64_t epoch, lease_c
             if (found.epoch > epoch || asked[i]->is_promoting()) {
                 return true;
             }
+            if (found.master) {
+                (is_same_server(*found.master, master) ? is_ours_named : is_another_named) = true;
+            }
             if (asked[i]->is_over() && !asked[i]->has_answer() && !is_asked_again[i]) {
                 is_asked_again[i] = true;
                 asked[i].reset(); // first, so that its commands are not carried over to the next connection
@@ -171,7 +181,7 @@ bool look_for_successor(sentinel_set<Clock>& among, std::uint64_t epoch, lease_c
             }
         }
     }
-    return false;
+    return is_another_named && !is_ours_named;
 }
 
 } // namespace distlock::detail
