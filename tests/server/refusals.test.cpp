@@ -258,6 +258,21 @@ TEST_F(Refusals, TooFewReplicas) {
     EXPECT_TRUE(lock.try_lock());
 }
 
+// It may have been replaced, and the lease may be one that its successor has granted.
+TEST_F(Refusals, AMasterWithoutItsReplicasDoesNotDenyAnAdoption) {
+    hiredis_connection conn{server().url_unix()};
+    const std::string token(32, 'a');
+    ask({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    const bool binds_scripts = ask({"EVAL", "return redis.call('del', KEYS[1])", "1", "k"}).is_error();
+    const auto expected = binds_scripts ? std::error_code{errc::refused} : std::error_code{}; // not up to Redis 6.2.6
+    std::error_code ec;
+    EXPECT_FALSE((lock_type{conn, "k"}.adopt(token, ec)));
+    EXPECT_EQ(ec, expected);
+    EXPECT_FALSE((multi_lock{conn, {"k", "l"}}.adopt(token, ec)));
+    EXPECT_EQ(ec, expected);
+    ask({"CONFIG", "SET", "min-replicas-to-write", "0"});
+}
+
 TEST_F(Refusals, SavingFails) {
     const test::temp_dir scratch;
     const auto gone = scratch.path() / "gone";

@@ -182,7 +182,7 @@ end
 if op ~= 'ask' then
   for i = 1, #KEYS, step do
     look_at(i)
-    if not ours then return type(held) == 'table' and 0 or not_ours(lock, held) end
+    if not ours then return type(held) == 'table' and 0 or not_ours(lock, held, op == 'adopt') end
     if op == 'adopt' then
       ms = math.max(ms, holders == alone and call('pttl', lock) or call('zscore', lock, token) - now)
     end
@@ -333,6 +333,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "cb8dd6236652b16f2163cd7bc4b559b718ef4bc7"};
+inline constexpr script line_script{line_text.text(), "3d1b63d4a97036be00fcd44fba1be2f65331243c"};
 
 } // namespace distlock::protocol

@@ -196,7 +196,7 @@ return 1)",
     static constexpr lua extend_text{not_ours_source, extend_checks, R"(
 return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), ARGV[2]))
 )"};
-    static constexpr script extend_script{extend_text.text(), "06d358a36bba57d6e164c6ca77a2fdaeef8afaa2"};
+    static constexpr script extend_script{extend_text.text(), "0bad7011d20e6680fba8af73e95162e4e45cecb8"};
 
     void extend(command& out, std::string_view key, std::string_view token, milliseconds ttl) const override {
         exclusive::extend(out, key, token, ttl);

@@ -45,7 +45,7 @@ const registered_mistakes all{
       "if fence > 0 then fence = redis.call('incr', KEYS[2]) end\nlocal left = math.max(redis.call"}},
     {"adopt_without_compare",
      "watched_lock",
-     {"if held ~= ARGV[1] then return not_ours(KEYS[1], held) end\nlocal fence",
+     {"if held ~= ARGV[1] then return not_ours(KEYS[1], held, true) end\nlocal fence",
       "if not held then return 0 end\nlocal fence"}},
     {"adopt_cuts_the_lease", "watched_lock", {"local left = math.max(redis.call", "local left = math.min(redis.call"}},
     // The line. (Most mistakes there only make others wait a little longer. line/line.test.cpp finds those.)
