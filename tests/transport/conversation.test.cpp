@@ -1694,7 +1694,11 @@ protected:
                 found.epoch = 1;
                 return found;
             },
-            "mymaster", [this](const endpoint& of, std::uint64_t, auto) { return is_promoted && of.port != 1; });
+            "mymaster",
+            [this](const endpoint& of, std::uint64_t, auto) {
+                ++looks;
+                return is_promoted && of.port != 1;
+            });
         with = std::make_unique<talk>(std::move(to));
         open();
     }
@@ -1712,6 +1716,7 @@ protected:
     std::string refusal;
     std::function<void()> while_searching;
     int searches = 0;
+    int looks = 0; // for a successor
 };
 
 TEST_F(ConversationWithSentinels, a_quorum_gives_far_sentinels_and_masters_the_whole_connect_timeout) {
@@ -1802,6 +1807,7 @@ TEST_F(ConversationBeforeAFailover, its_destructor_has_time_to_reach_a_successor
     };
     there.while_connecting = connect_later;
     EXPECT_EQ(farewell().second, 2);
+    EXPECT_EQ(looks, 2) << "before and after it connects";
 }
 
 TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_if_no_replica_was_promoted) {
@@ -1827,11 +1833,21 @@ TEST_F(ConversationBeforeAFailover, its_destructor_waits_for_a_slow_successor_to
         return usual(words);
     };
     EXPECT_GE(farewell().first, 1s);
+    EXPECT_EQ(looks, 1) << "it has found the successor";
 }
 
 TEST_F(ConversationBeforeAFailover, its_destructor_does_not_wait_if_it_has_released_nothing) {
     is_promoted = true;
     EXPECT_EQ(farewell().first, 0s);
+}
+
+TEST_F(ConversationBeforeAFailover, its_destructor_looks_for_no_further_master_if_it_has_released_nothing) {
+    with->drop(talk::any_stream);
+    master->port = 1;
+    ask({"SET", "k"});
+    farewell();
+    EXPECT_EQ(std::ranges::count(there.heard, argv{"SET", "k"}), 1);
+    EXPECT_EQ(looks, 0);
 }
 
 TEST_F(ConversationWithSentinels, repeats_answered_releases_once_and_only_to_another_master) {
