@@ -34,7 +34,11 @@ protected:
     static constexpr std::array<std::string_view, 2> del{"DEL", "k"};
     static constexpr auto no_deadline = lease_clock::time_point::max();
 
-    ClusterBorrower() {
+    ClusterBorrower() { answer_as_usual(); }
+    // The destructor of `lock` asks the nodes, when a test's own answers may refer to objects that are gone.
+    ~ClusterBorrower() override { answer_as_usual(); }
+
+    void answer_as_usual() {
         for (auto& each : servers) {
             each.answer = [this](const test::resp::argv& words) -> std::string {
                 if (words[0] == "AUTH") {
