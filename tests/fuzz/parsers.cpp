@@ -78,10 +78,10 @@ void ask_all(const reply& answer) {
 
     detail::session login{{}, {}, nullptr};
     login.login();
-    std::error_code ec;
+    std::optional<errc> failure;
     std::string why;
     while (!login.is_logged_in()) {
-        login.hear(answer, ec, why);
+        login.hear(answer, failure, why);
     }
 }
 

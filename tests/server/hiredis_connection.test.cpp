@@ -11,6 +11,7 @@
 #include "support/signal_storm.hpp"
 #include "support/temp_dir.hpp"
 
+#include <dlfcn.h>
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <sys/mman.h>
@@ -789,6 +790,24 @@ TEST_F(HiredisConnection, SigpipeDoesNotComeFromAPipelineEither) {
     EXPECT_TRUE(ec);
     const auto first = conn.receive(lease_clock::now() + plenty, ec);
     EXPECT_TRUE(first.is_status("OK") || ec == errc::unknown_outcome) << "it may have come before the end";
+}
+
+// A plugin has its own copy of the error category. The locks would not recognise a code of that copy.
+TEST_F(HiredisConnection, AFailureThatAPluginHasNoticedComesWithTheCallersErrorCode) {
+    void* const plugin = ::dlopen(DISTLOCK_PLUGIN, RTLD_NOW);
+    ASSERT_NE(plugin, nullptr);
+    const auto ping_in_plugin = reinterpret_cast<void (*)(hiredis_connection&)>(::dlsym(plugin, "ping_in_plugin"));
+    test::redis_server doomed;
+    hiredis_connection conn{doomed.url_unix()};
+    ASSERT_TRUE(run(conn, {"PING"}).is_status("PONG"));
+    doomed.suspend();
+    std::error_code ec;
+    conn.send(std::array<std::string_view, 3>{"SET", "k", "v"}, lease_clock::now() + plenty, ec);
+    ASSERT_FALSE(ec);
+    doomed.kill9();
+    ping_in_plugin(conn);
+    conn.receive(lease_clock::now() + plenty, ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
 }
 
 TEST_F(HiredisConnection, ForkedChildLeavesItsParentsReplies) {

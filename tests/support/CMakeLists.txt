@@ -17,7 +17,7 @@ add_dependencies(distlock_test_support distlock_clock_shim)
 
 add_library(distlock_plugin MODULE plugin/plugin.cpp)
 set_target_properties(distlock_plugin PROPERTIES CXX_VISIBILITY_PRESET hidden)
-target_link_libraries(distlock_plugin PRIVATE distlock::distlock)
+target_link_libraries(distlock_plugin PRIVATE distlock::hiredis)
 target_compile_definitions(distlock_test_support PUBLIC DISTLOCK_PLUGIN="$<TARGET_FILE:distlock_plugin>")
 target_link_libraries(distlock_test_support PUBLIC ${CMAKE_DL_LIBS})
 add_dependencies(distlock_test_support distlock_plugin)

@@ -76,7 +76,7 @@ protected:
     }
     void expect_failure(const talk::handle& asked, errc code, std::string_view reason) {
         ASSERT_TRUE(wait(asked));
-        EXPECT_EQ(asked->ec, code);
+        EXPECT_EQ(asked->failure, code);
         ASSERT_TRUE(asked->reason);
         EXPECT_EQ(*asked->reason, reason);
     }
@@ -139,7 +139,7 @@ TEST_F(Conversation, a_command_waits_for_each_address_of_a_host_that_ends_connec
         for (const int connects : {3, 6}) {
             const auto asked = ask({"PING"});
             ASSERT_TRUE(wait(asked));
-            EXPECT_EQ(asked->ec, errc::unreachable);
+            EXPECT_EQ(asked->failure, errc::unreachable);
             EXPECT_EQ(there.connects, connects);
         }
     }
@@ -544,7 +544,7 @@ TEST_F(ConversationFarBehind, holds_back_attempts_until_the_server_has_caught_up
     EXPECT_FALSE(attempt->is_sent());
     there.is_silent = false;
     ASSERT_TRUE(wait(attempt));
-    EXPECT_FALSE(attempt->ec);
+    EXPECT_FALSE(attempt->failure);
     EXPECT_EQ(there.heard.back(), (argv{"DEL", "a"})) << "in their order";
     ask({"PING"});
     EXPECT_TRUE(ask({"SET", "next"})->is_sent());
@@ -629,7 +629,7 @@ TEST_F(Conversation, logs_in_again_after_its_login_has_expired) {
         there.is_silent = false;
         ASSERT_TRUE(wait(asked));
         EXPECT_NE(with->is_open(), is_refused);
-        EXPECT_EQ(asked->ec == errc::unknown_outcome, is_refused) << "so that a lock tries again";
+        EXPECT_EQ(asked->failure == errc::unknown_outcome, is_refused) << "so that a lock tries again";
     }
 }
 
@@ -670,7 +670,7 @@ TEST_F(Conversation, a_silent_server_costs_a_command_its_patience_and_the_connec
     const auto asked = ask({"PING"});
     const auto begun = waiting_clock::now();
     ASSERT_TRUE(wait(asked));
-    EXPECT_EQ(asked->ec, errc::unknown_outcome);
+    EXPECT_EQ(asked->failure, errc::unknown_outcome);
     EXPECT_EQ(waiting_clock::now() - begun, 1s);
     EXPECT_EQ(with->last_error(), "no reply in time");
     EXPECT_FALSE(with->is_open());
@@ -690,7 +690,7 @@ TEST_F(Conversation, says_why_a_connection_has_ended) {
     };
     asked = ask({"PING"});
     ASSERT_TRUE(wait(asked));
-    EXPECT_EQ(asked->ec, errc::unknown_outcome);
+    EXPECT_EQ(asked->failure, errc::unknown_outcome);
     EXPECT_EQ(*asked->reason, "receiving: Connection reset by peer");
 }
 
@@ -714,7 +714,7 @@ TEST_F(Conversation, a_command_that_was_given_up_unsent_is_never_sent_but_a_rele
     const auto release = ask({"DEL", "a"}, true);
     with->give_up(*asked);
     with->give_up(*release);
-    EXPECT_EQ(asked->ec, errc::unreachable);
+    EXPECT_EQ(asked->failure, errc::unreachable);
     EXPECT_FALSE(release->is_settled());
     there.is_down = false;
     ASSERT_TRUE(wait(ask({"PING"})));
@@ -726,7 +726,7 @@ TEST_F(Conversation, says_why_it_cannot_connect) {
     there.is_down = true;
     const auto asked = ask({"PING"});
     ASSERT_TRUE(wait(asked));
-    EXPECT_EQ(asked->ec, errc::unreachable);
+    EXPECT_EQ(asked->failure, errc::unreachable);
     EXPECT_EQ(*asked->reason, "nobody is there");
     EXPECT_EQ(asked->stream, 0U);
 }
@@ -800,7 +800,7 @@ TEST_F(Conversation, notices_before_it_sends_that_the_server_has_gone) {
     EXPECT_FALSE(there.has_heard({"SET", "a", "1"}));
     there.is_closing = false;
     ASSERT_TRUE(wait(asked));
-    EXPECT_FALSE(asked->ec) << "it was sent over the next connection";
+    EXPECT_FALSE(asked->failure) << "it was sent over the next connection";
     EXPECT_EQ(there.streams, 2);
 }
 
@@ -891,7 +891,7 @@ TEST_F(Conversation, finds_that_scripts_are_allowed_now_although_it_is_never_idl
     const auto asked = ask({"SET", "a", "1"});
     ASSERT_TRUE(wait(asked));
     EXPECT_EQ(asked->answer, reply::status("OK"));
-    EXPECT_FALSE(other->ec);
+    EXPECT_FALSE(other->failure);
 }
 
 TEST_F(Conversation, is_not_ready_before_it_has_asked_again_for_forbidden_scripts) {
@@ -1437,7 +1437,7 @@ TEST_F(Conversation, lack_of_memory_while_reading_ends_the_connection) {
     there.while_receiving = [] { throw std::bad_alloc{}; };
     const auto asked = ask({"PING"});
     ASSERT_TRUE(wait(asked));
-    EXPECT_EQ(asked->ec, errc::unknown_outcome);
+    EXPECT_EQ(asked->failure, errc::unknown_outcome);
     EXPECT_FALSE(with->is_open());
 }
 
@@ -1447,7 +1447,7 @@ TEST_F(Conversation, a_stream_that_throws_while_reading_is_closed) {
     there.while_receiving = [] { throw std::domain_error{"a wrapper's log"}; };
     const auto asked = ask({"PING"});
     EXPECT_THROW(wait(asked), std::domain_error);
-    EXPECT_EQ(asked->ec, errc::unknown_outcome);
+    EXPECT_EQ(asked->failure, errc::unknown_outcome);
     EXPECT_EQ(there.closes, 1);
     EXPECT_TRUE(wait(ask({"PING"})));
 }

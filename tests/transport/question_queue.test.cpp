@@ -127,7 +127,7 @@ TEST_F(QuestionQueue, attempts_that_are_held_back_end_with_the_connection_and_ot
     const auto held_back = attempt();
     const auto behind_it = ask({"PING"});
     break_stream();
-    EXPECT_EQ(held_back->ec, errc::unreachable);
+    EXPECT_EQ(held_back->failure, errc::unreachable);
     EXPECT_FALSE(behind_it->is_settled());
     attempt();
     EXPECT_EQ(answer_all(reply::nil()), 2) << "the next connection is not behind";
@@ -278,7 +278,7 @@ TEST_F(QuestionQueue, a_broken_stream_tells_what_was_sent_from_what_was_not) {
     send(25);
     break_stream();
     for (const auto& each : {gone, half}) {
-        EXPECT_EQ(each->ec, errc::unknown_outcome);
+        EXPECT_EQ(each->failure, errc::unknown_outcome);
         EXPECT_EQ(*each->reason, "the end");
         EXPECT_TRUE(each->is_free());
     }
@@ -295,7 +295,7 @@ TEST_F(QuestionQueue, without_a_connection_questions_end_and_releases_wait) {
     all.refuse_unsent({}, errc::unreachable, why, begun - 1s);
     EXPECT_FALSE(asked->is_settled()) << "an attempt that began long before says nothing of now";
     all.refuse_unsent({}, errc::unreachable, why, begun);
-    EXPECT_EQ(asked->ec, errc::unreachable);
+    EXPECT_EQ(asked->failure, errc::unreachable);
     EXPECT_EQ(asked->stream, 0U);
     EXPECT_FALSE(given_back->is_settled());
     EXPECT_NE(send().find("EVAL"), std::string::npos);
@@ -312,12 +312,12 @@ TEST_F(QuestionQueue, a_failed_attempt_to_connect_passes_over_the_releases_that_
     fail();
     EXPECT_FALSE(old[0]->was_refused || old[1]->was_refused);
     EXPECT_TRUE(newer->was_refused);
-    EXPECT_EQ(asked->ec, errc::unreachable);
+    EXPECT_EQ(asked->failure, errc::unreachable);
 
     send();
     const auto behind_those_sent = ask({"GET", "a"});
     fail();
-    EXPECT_EQ(behind_those_sent->ec, errc::unreachable);
+    EXPECT_EQ(behind_those_sent->failure, errc::unreachable);
     const auto last = release();
     fail();
     all.lose_stream(errc::unknown_outcome, why, false);
@@ -331,21 +331,21 @@ TEST_F(QuestionQueue, a_command_in_front_of_a_refused_release_is_not_passed_over
     release();
     all.refuse_unsent({}, errc::unreachable, why, set_clock::now());
     all.refuse_unsent({}, errc::unreachable, why, set_clock::now() + 1s);
-    EXPECT_EQ(asked->ec, errc::unreachable);
+    EXPECT_EQ(asked->failure, errc::unreachable);
 }
 
 TEST_F(QuestionQueue, a_release_goes_out_again_until_it_is_answered) {
     const auto given_back = release();
     const auto octets = send();
     break_stream();
-    EXPECT_EQ(given_back->ec, errc::unknown_outcome) << "whoever waits is told";
+    EXPECT_EQ(given_back->failure, errc::unknown_outcome) << "whoever waits is told";
     EXPECT_FALSE(given_back->is_free()) << "but it is still needed";
     EXPECT_FALSE(given_back->is_sent());
     EXPECT_EQ(send(), octets);
     EXPECT_TRUE(hear(reply::integer(1)));
     EXPECT_TRUE(given_back->is_free());
     EXPECT_TRUE(all.empty());
-    EXPECT_EQ(given_back->ec, errc::unknown_outcome) << "what was told stays";
+    EXPECT_EQ(given_back->failure, errc::unknown_outcome) << "what was told stays";
 }
 
 /// The questions to a master that sentinels name.
@@ -534,8 +534,8 @@ TEST_F(QuestionQueue, nonsense_is_the_oldest_questions_and_the_others_have_no_an
     const auto second = ask({"GET", "b"});
     send();
     all.lose_stream(errc::protocol, why, true);
-    EXPECT_EQ(first->ec, errc::protocol);
-    EXPECT_EQ(second->ec, errc::unknown_outcome);
+    EXPECT_EQ(first->failure, errc::protocol);
+    EXPECT_EQ(second->failure, errc::unknown_outcome);
 }
 
 TEST_F(QuestionQueue, any_other_error_is_that_of_all_questions) {
@@ -543,7 +543,7 @@ TEST_F(QuestionQueue, any_other_error_is_that_of_all_questions) {
     const auto second = ask({"GET", "b"});
     send();
     all.lose_stream(errc::unreachable, why, true);
-    EXPECT_EQ(second->ec, errc::unreachable);
+    EXPECT_EQ(second->failure, errc::unreachable);
 }
 
 TEST_F(QuestionQueue, commands_that_the_server_has_not_seen_keep_their_order) {
@@ -561,7 +561,7 @@ TEST_F(QuestionQueue, one_of_them_that_was_given_up_is_not_sent_over_the_next_co
     send(0);
     all.note_abandoned(*given_up);
     break_stream();
-    EXPECT_EQ(given_up->ec, errc::unreachable);
+    EXPECT_EQ(given_up->failure, errc::unreachable);
     EXPECT_EQ(send(), "*1\r\n$1\r\nB\r\n");
 }
 
@@ -624,7 +624,7 @@ TEST_F(QuestionQueue, a_command_fails_alone_if_there_is_no_memory_to_send_it) {
         const test::failing_allocation first{1};
         all.next_octets(1, false, {});
     }
-    EXPECT_EQ(large->ec, errc::unreachable);
+    EXPECT_EQ(large->failure, errc::unreachable);
     EXPECT_EQ(send(), "*1\r\n$4\r\nPING\r\n");
 }
 
@@ -645,7 +645,7 @@ TEST_F(QuestionQueue, a_question_that_is_used_again_keeps_nothing_of_its_last_co
     EXPECT_FALSE(asked->is_release);
     EXPECT_FALSE(asked->is_sent());
     EXPECT_FALSE(asked->is_settled());
-    EXPECT_FALSE(asked->ec);
+    EXPECT_FALSE(asked->failure);
     EXPECT_FALSE(asked->reason);
     EXPECT_EQ(asked->stream, 0U);
 }

@@ -11,7 +11,6 @@
 #include <optional>
 #include <stdexcept>
 #include <string>
-#include <system_error>
 #include <tuple>
 #include <vector>
 
@@ -33,8 +32,8 @@ protected:
         return all;
     }
     std::optional<reply> hear(session& from, const reply& answer) {
-        ec.clear();
-        return from.hear(answer, ec, why);
+        failure.reset();
+        return from.hear(answer, failure, why);
     }
     stream::progress connect(session& to) {
         test::fake_stream over{there};
@@ -46,7 +45,7 @@ protected:
     const reply okay = reply::status("OK");
     const reply self = reply::string("id=3 addr=127.0.0.1:5 laddr=127.0.0.1:6379");
     test::fake_server there;
-    std::error_code ec;
+    std::optional<errc> failure;
     std::string why;
 };
 
@@ -82,7 +81,7 @@ TEST_F(Session, authenticates_and_selects_the_database_in_one_go) {
     EXPECT_EQ(asked[2], (test::resp::argv{"CLIENT", "INFO"}));
     for (const auto& answer : {okay, okay, self}) {
         EXPECT_FALSE(hear(to, answer));
-        EXPECT_FALSE(ec);
+        EXPECT_FALSE(failure);
         EXPECT_FALSE(to.is_logged_in());
     }
     EXPECT_FALSE(hear(to, reply::integer(1)));
@@ -230,12 +229,12 @@ TEST_F(Session, a_server_that_is_no_master_is_looked_for_again) {
     EXPECT_EQ(connect(to), stream::progress::connected);
     EXPECT_EQ(login(to)[0], (test::resp::argv{"ROLE"}));
     EXPECT_FALSE(hear(to, reply::array({reply::string("slave")})));
-    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_EQ(failure, errc::unreachable);
     EXPECT_NE(why.find("is not a master"), std::string::npos) << why;
     EXPECT_EQ(connect(to), stream::progress::connected);
     login(to);
     EXPECT_FALSE(hear(to, reply::array({reply::string("master")})));
-    EXPECT_FALSE(ec);
+    EXPECT_FALSE(failure);
     connect(to);
     EXPECT_EQ(was_wrong, (std::vector{false, true, false}));
 }
@@ -253,10 +252,10 @@ TEST_F(Session, a_login_that_is_answered_twice_is_noticed_at_the_next_answer) {
     session at{{}, {}, nullptr};
     EXPECT_NE(at.login().find("CLIENT"), std::string::npos);
     EXPECT_FALSE(hear(at, self));
-    EXPECT_FALSE(ec);
+    EXPECT_FALSE(failure);
     EXPECT_FALSE(at.is_logged_in());
     EXPECT_FALSE(hear(at, self));
-    EXPECT_EQ(ec, errc::protocol) << "else each later answer would be taken for the one to the next command";
+    EXPECT_EQ(failure, errc::protocol) << "else each later answer would be taken for the one to the next command";
 }
 
 TEST_F(Session, tells_refusals_from_harmless_errors_and_from_nonsense) {
@@ -285,7 +284,7 @@ TEST_F(Session, tells_refusals_from_harmless_errors_and_from_nonsense) {
             hear(to, usual[i]);
         }
         const auto refusal = hear(to, answer);
-        EXPECT_STREQ(refusal ? "refusal" : ec ? "nonsense" : "harmless", verdict);
+        EXPECT_STREQ(refusal ? "refusal" : failure ? "nonsense" : "harmless", verdict);
         EXPECT_EQ(to.no_scripts(), "");
     }
 }
@@ -402,7 +401,7 @@ TEST_F(SessionWithSentinels, a_refused_search_has_no_effect_on_the_next) {
 TEST_F(SessionWithSentinels, does_not_use_a_server_that_does_not_say_its_role) {
     login(to);
     EXPECT_FALSE(hear(to, reply::error("BUSY no")));
-    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_EQ(failure, errc::unreachable);
     EXPECT_EQ(why, "127.0.0.1:6379: BUSY no");
 }
 
@@ -410,9 +409,9 @@ TEST(SessionRefusal, does_not_show_a_password_by_hiding_it_in_the_usual_text) {
     session to{{.password = "password"}, {}, nullptr};
     to.login();
     const auto usual = reply::error("WRONGPASS invalid username-password pair or user is disabled.");
-    std::error_code ec;
+    std::optional<errc> failure;
     std::string why;
-    EXPECT_EQ(to.hear(usual, ec, why), usual);
+    EXPECT_EQ(to.hear(usual, failure, why), usual);
 }
 
 } // namespace

@@ -458,7 +458,7 @@ private:
         was_sent_ = !asked->is_settled() || asked->stream != 0;
         if (asked->is_settled()) {
             answer = std::move(asked->answer);
-            ec = asked->ec;
+            ec = asked->failure ? make_error_code(*asked->failure) : std::error_code{};
             reason_ = asked->reason ? *asked->reason : std::string{};
             if (!was_sent_) {
                 address_ = common().address(); // the sentinels may have named another server

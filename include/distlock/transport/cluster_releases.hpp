@@ -292,7 +292,7 @@ private:
 
     /// Called when a release has its reply, or will get none. Returns false if it has to be sent again.
     bool conclude(release& which, time_point now) {
-        if (which.asked->ec) {
+        if (which.asked->failure) {
             // If a move is left open, the source may name a dead node for ever. It should not get a mere repetition again and again.
             return which.done_at && which.to != which.master && now - which.kept_at > std::chrono::minutes{1};
         }
@@ -324,7 +324,7 @@ private:
         if (which.was_late) {
             return;
         }
-        if (which.asked->is_settled() && !which.asked->ec) {
+        if (which.asked->is_settled() && !which.asked->failure) {
             its.note_answer(share_of(which), now - which.asked_at);
         } else if (its.is_late(now - which.asked_at)) {
             which.was_late = true;

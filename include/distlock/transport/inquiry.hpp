@@ -111,7 +111,7 @@ public:
     }
 
 private:
-    static bool is_answered(const question<Clock>& one) noexcept { return one.is_settled() && !one.ec; }
+    static bool is_answered(const question<Clock>& one) noexcept { return one.is_settled() && !one.failure; }
 
     conversation<Clock>& over_;
     std::shared_ptr<question<Clock>> details_ = std::make_shared<question<Clock>>();

@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/sleeper.hpp"
+#include "distlock/error.hpp"
 #include "distlock/protocol/command.hpp"
 #include "distlock/protocol/server_errors.hpp"
 #include "distlock/reply.hpp"
@@ -12,10 +13,10 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 
 namespace distlock::detail {
@@ -29,7 +30,8 @@ struct question {
     /// True once the command has its reply or has failed. The four members below do not change any more then.
     bool is_settled() const noexcept { return was_settled.load(std::memory_order_acquire); }
     reply answer{};
-    std::error_code ec{};                        ///< why there is no reply
+    /// Why there is no reply. Not an error_code: the thread that sets it may run a plugin's code, whose error category is not the caller's.
+    std::optional<errc> failure{};
     std::shared_ptr<const std::string> reason{}; ///< the same as text; may be nullptr
     std::uint64_t stream = 0;                    ///< the number of the stream that carried it; 0: it was not sent
 
@@ -54,7 +56,7 @@ struct question {
         undoes.reset();
         cuts = 0;
         sent_at = {};
-        ec.clear();
+        failure.reset();
         reason.reset();
         stream = 0;
         was_settled.store(false, std::memory_order_relaxed);
@@ -111,13 +113,13 @@ struct question {
         coming = std::move(got);
         return ++heard == replies;
     }
-    void settle(std::error_code trouble, const std::shared_ptr<const std::string>& why,
+    void settle(std::optional<errc> trouble, const std::shared_ptr<const std::string>& why,
                 calling_mutex<Clock>& monitor) noexcept {
         if (was_settled.load(std::memory_order_relaxed)) {
             return; // a release that was sent again: no caller waits for it
         }
         answer = trouble ? reply{} : std::move(coming);
-        ec = trouble;
+        failure = trouble;
         reason = why;
         auto its_bell = std::move(bell);
         was_settled.store(true, std::memory_order_release);

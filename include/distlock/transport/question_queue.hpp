@@ -17,9 +17,9 @@
 #include <cstdint>
 #include <memory>
 #include <new>
+#include <optional>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <utility>
 #include <vector>
 
@@ -229,7 +229,7 @@ public:
 
     /// Called when the connection has broken; `by_server`: the other side has ended it. Returns true if the server may still carry out some of
     /// what was sent.
-    bool lose_stream(std::error_code ec, const words& why, bool by_server) noexcept {
+    bool lose_stream(errc failure, const words& why, bool by_server) noexcept {
         // Attempts that are held back would be held back on the next connection too, for as long as writes are paused.
         const bool ends_attempts = is_far_behind();
         refused_up_to_ = nullptr;
@@ -256,23 +256,24 @@ public:
             repeat_one_refused();
             repeat_some_refused(Clock::now());
         }
-        const bool is_nonsense = ec == errc::protocol; // only the oldest got the invalid reply; the others got none
         chain<question_type> repetitions;
         while (!asked_.empty()) {
             auto each = asked_.take_first();
             note_abandoned(*each);
             if (each->is_release && !(by_server && is_cut_too_often(*each))) {
                 // Its caller gets the error, not the reply to the repetition: if this attempt has freed the lock, that reply says "not yours".
-                each->settle(ec, why, monitor_);
+                each->settle(failure, why, monitor_);
                 allow_for_size(*each);
                 each->octets.shrink_to_fit(); // an outage can leave thousands
                 each->sent_at = {};
                 auto& waits_in = each->was_kept ? repetitions : unsent_;
                 waits_in.push_back(std::move(each));
             } else {
-                settle(std::move(each), ec, why);
+                settle(std::move(each), failure, why);
             }
-            ec = is_nonsense ? make_error_code(errc::unknown_outcome) : ec;
+            if (failure == errc::protocol) { // only the oldest got the invalid reply; the others got none
+                failure = errc::unknown_outcome;
+            }
         }
         kept_.lose_stream(std::move(repetitions));
         unsent_.append(std::move(newer));
@@ -282,7 +283,8 @@ public:
     /// Called when an attempt to connect has failed. The commands that wait for a connection fail with `why`, or with the server's `answer` to the
     /// login. But if the attempt began 50 ms or more before a command was queued, it says nothing about the present, and that command waits for the
     /// next attempt.
-    void refuse_unsent(const reply& answer, std::error_code ec, const words& why, time_point begun_at) noexcept {
+    void refuse_unsent(const reply& answer, std::optional<errc> failure, const words& why,
+                       time_point begun_at) noexcept {
         constexpr std::chrono::milliseconds long_before{50};
         const auto latest = begun_at + long_before;
         for (auto* next = refused_up_to_ != nullptr ? refused_up_to_->next.get() : unsent_.first(); next != nullptr;) {
@@ -291,7 +293,7 @@ public:
                 each.was_refused = true;
                 if (!each.is_release) {
                     each.coming = copy_of(answer);
-                    settle(unsent_.take(each), ec, why);
+                    settle(unsent_.take(each), failure, why);
                 } else if (each.before == refused_up_to_) {
                     refused_up_to_ = &each;
                 }
@@ -365,8 +367,8 @@ private:
         return abandoned_ >= many && !asked_.empty();
     }
 
-    void settle(handle which, std::error_code ec, const words& why) noexcept {
-        which->settle(ec, why, monitor_);
+    void settle(handle which, std::optional<errc> failure, const words& why) noexcept {
+        which->settle(failure, why, monitor_);
         which->was_freed.store(true, std::memory_order_release);
     }
 

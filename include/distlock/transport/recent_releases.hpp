@@ -156,8 +156,8 @@ private:
 
     /// (ASK: it is moving the slot. Without the right to the check we learn nothing better.)
     static bool is_from_the_master(const question<Clock>& check) noexcept {
-        return !check.ec && (!check.answer.is_error() || protocol::has_code(check.answer.text(), "ASK") ||
-                             protocol::lacks_a_right(check.answer.text()));
+        return !check.failure && (!check.answer.is_error() || protocol::has_code(check.answer.text(), "ASK") ||
+                                  protocol::lacks_a_right(check.answer.text()));
     }
 
     borrower<Clock> over_;
