@@ -100,7 +100,7 @@ public:
     = delete;
     /// @}
     /// `{{"a", "b"}}` is not two keys.
-    basic_asio_lock(basic_asio_pool<connection>&, detail::keys_in_double_braces, lock_options = {}) = delete;
+    basic_asio_lock(basic_asio_pool<connection>&, detail::list_in_double_braces, lock_options = {}) = delete;
     basic_asio_lock(const basic_asio_lock&) = delete;
     basic_asio_lock& operator=(const basic_asio_lock&) = delete;
     /// Releases the lock if it is held. Does not wait.

@@ -42,7 +42,7 @@ public:
     multi_lock(Conn& conn, std::vector<std::string> keys, lock_options options = {})
         : multi_lock{in_order{std::move(keys)}, conn, std::move(options)} {}
     /// `{{"a", "b"}}` is not two keys.
-    multi_lock(Conn&, detail::keys_in_double_braces, lock_options = {}) = delete;
+    multi_lock(Conn&, detail::list_in_double_braces, lock_options = {}) = delete;
 
 private:
     struct in_order {

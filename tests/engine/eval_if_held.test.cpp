@@ -11,6 +11,24 @@ namespace {
 
 using strings = std::vector<std::string>;
 
+// `{{"a", "bc"}}` would be a list of one string between two unrelated pointers.
+template <class... Code>
+constexpr bool takes_lists = requires(pipelined_lock& lock, Code&... ec) {
+    lock.eval_if_held("", {"a", "bc"}, {"a", "bc"}, ec...);
+    lock.eval_if_held("", {}, {{"a"}, {"bc"}}, ec...);
+};
+template <class... Code>
+constexpr bool takes_keys_in_double_braces = requires(pipelined_lock& lock, Code&... ec) {
+    lock.eval_if_held("", {{"a", "bc"}}, {}, ec...);
+};
+template <class... Code>
+constexpr bool takes_arguments_in_double_braces = requires(pipelined_lock& lock, Code&... ec) {
+    lock.eval_if_held("", {}, {{"a", "bc"}}, ec...);
+};
+static_assert(takes_lists<> && takes_lists<std::error_code>);
+static_assert(!takes_keys_in_double_braces<> && !takes_keys_in_double_braces<std::error_code>);
+static_assert(!takes_arguments_in_double_braces<> && !takes_arguments_in_double_braces<std::error_code>);
+
 class EvalIfHeld : public lock_test {
 protected:
     EvalIfHeld() {

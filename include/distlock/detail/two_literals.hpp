@@ -16,8 +16,8 @@ struct two_literals {
 };
 using several_keys = two_literals<struct use_a_multi_lock_for_several_keys>;
 /// The same for `{{"a", "b"}}`, which would be a list of one such string.
-struct keys_in_double_braces {
-    keys_in_double_braces(two_literals<struct put_the_keys_in_one_pair_of_braces>);
+struct list_in_double_braces {
+    list_in_double_braces(two_literals<struct put_the_list_in_one_pair_of_braces>);
 };
 
 /// The same for two URLs, and for `{"host", 6379}`, which would be a string of 6379 characters.
