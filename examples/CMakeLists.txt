@@ -40,6 +40,10 @@ foreach(folder IN LISTS folders)
 endforeach()
 
 if(TARGET with_lock)
+    if(CMAKE_CURRENT_BINARY_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
+        message(FATAL_ERROR "with_lock cannot be built in the source folder, where a folder has its name. "
+                            "Delete CMakeCache.txt, and run: cmake -B build")
+    endif()
     # cmake --install build --component with_lock
     install(TARGETS with_lock RUNTIME DESTINATION bin COMPONENT with_lock EXCLUDE_FROM_ALL)
     target_compile_definitions(with_lock PRIVATE WITH_LOCK_VERSION="${PROJECT_VERSION}")
