@@ -138,7 +138,8 @@ struct mutex_options {
 ///     std::lock_guard<distlock::mutex> guard{orders};
 ///
 /// All threads may share one object. The thread that has locked the mutex owns it, and must unlock it before that thread ends.
-/// Mutexes on the same key exclude each other in all processes, and they exclude every other lock of this library on that key.
+/// Mutexes on the same key exclude each other in all processes, and they exclude every other lock of this library on that key and server.
+/// A redlock over several masters is the exception: it can win without this server.
 ///
 /// Failures throw std::system_error, whose text names the key, the server and the reason (errc). A forked child can
 /// go on using the mutex, but does not own what its parent has locked.
