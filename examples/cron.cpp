@@ -4,7 +4,7 @@
 //
 //     cron redis://127.0.0.1:6379 60 'make report'
 //
-// A period begins with each run, so the runs drift later by a few round trips each.
+// A period begins with each run, so the runs drift later by a few round trips and about 25 ms each.
 // This program does not end the command if it is killed or loses the lock. with_lock does.
 #include <distlock/distlock.hpp>
 #include <distlock/pool.hpp>

@@ -24,7 +24,7 @@ enum class errc {
     protocol,
     /// Bad input, refused before anything was sent: an empty or oversized key, a ttl out of range, a malformed URL, ...
     invalid_argument,
-    /// A stop was requested while waiting. Nothing is left on the server.
+    /// A stop was requested while waiting. Nothing is left on the server, except for a place in line if it refuses writes. That expires.
     cancelled,
     /// The server's answer came when the lease was already over: the ttl is too short for this connection. The lock was released,
     /// except by adopt(): that leaves the token valid for another try.

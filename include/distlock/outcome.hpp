@@ -13,7 +13,8 @@ enum class release_outcome : std::uint8_t {
     released,
     /// The key was gone already: the lease had run out, or somebody deleted the key. Readers or holders of permits may have it by now.
     expired,
-    /// The key holds another owner's token, and was left alone. An exclusive lock on one key also says so if readers or holders of permits have it.
+    /// The key holds another owner's token, and was left alone. An exclusive lock on one key also says so if readers or holders of permits have it,
+    /// except for a writer within its min_hold.
     taken,
     /// With an error code: the server has not answered. Call release() again, or let the ttl free the key. Without one: only the second try was
     /// answered, and the lease was over by then. The key is not ours any more, but nobody can tell whether the first try has freed it.
