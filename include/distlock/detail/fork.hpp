@@ -1,11 +1,14 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/error.hpp"
+
 #include <pthread.h>
 #include <unistd.h>
 
 #include <atomic>
 #include <cstdint>
+#include <system_error>
 
 namespace distlock::detail {
 
@@ -40,6 +43,8 @@ private:
 /// Registers the handlers when the program starts. Later, another thread might fork in the middle of that, and its child would wait for ever for
 /// the initialisation to end.
 inline const fork_counter& counts_from_the_start = fork_counter::it();
+/// The same for the error category. (error.hpp is C++11, which has no inline variables.)
+inline const std::error_category& category_from_the_start = error_category();
 
 /// Tells one process from its forked children. A lease or a socket stores the mark when it is created, and can tell from it whether it belongs to
 /// this process. That costs nothing, while getpid is a system call.
