@@ -145,7 +145,9 @@ public:
         if (is_hurried_) { // extend() may have made it longer than that
             ttl_ = std::max(ttl_, ttl_for(hold_.valid_until() - now));
         }
-        if (ttl_ <= milliseconds::zero() || (!is_hurried_ && validity(now, ttl_) <= hold_.valid_until())) {
+        const bool adds_time =
+            ttl_ > milliseconds::zero() && (is_hurried_ || validity(now, ttl_) > hold_.valid_until());
+        if (!adds_time || hold_.is_given_up()) {
             next_ = time_point::max();
             return false;
         }
