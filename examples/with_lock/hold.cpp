@@ -20,6 +20,7 @@
 #include <csignal>
 #include <cstdlib>
 #include <iostream>
+#include <optional>
 #include <stop_token>
 #include <string>
 #include <system_error>
@@ -104,39 +105,34 @@ void renew_late_grant(Lock& lock, const options& chosen, const std::stop_token& 
     });
 }
 
-/// Signals do not end it: a service that is stopped should not leave its lock taken.
+/// Returns nothing if the key may still be ours. Signals do not end it: a service that is stopped should not leave its lock taken.
 template <class Lock>
-distlock::release_outcome release(Lock& lock, const options& chosen) {
+std::optional<distlock::release_outcome> release(Lock& lock, const options& chosen) {
     auto outcome = distlock::release_outcome::unknown;
     // The key may outlast valid_until(), if the server has carried out a renewal whose answer was lost.
-    keep_trying(distlock::lease_clock::now() + chosen.ttl, [&] {
+    const bool is_over = keep_trying(distlock::lease_clock::now() + chosen.ttl, [&] {
         std::error_code ec;
         outcome = lock.release(ec);
         return !ec;
     });
-    return outcome;
+    return is_over ? std::optional{outcome} : std::nullopt;
 }
 
 /// Prints the latest error of a release, and what has become of the lock.
 template <class Lock>
-void report_trouble(distlock::release_outcome outcome, const Lock& lock) {
+void report_trouble(const Lock& lock, bool may_stay_taken) {
     // After a refused try, nobody can tell whether a later one has freed the key, or it has expired.
     std::cerr << "with_lock: release " + lock.last_error() +
-                     (outcome == distlock::release_outcome::unknown
-                          ? ": the lock may stay taken until its ttl is over\n"
-                          : ": the lease is over by now\n");
+                     (may_stay_taken ? ": the lock may stay taken until its ttl is over\n"
+                                     : ": the lease is over by now\n");
 }
 
 template <class Lock>
-void report(distlock::release_outcome outcome, const Lock& lock, const options& chosen) {
-    switch (outcome) {
-    case distlock::release_outcome::released:
-        return;
-    case distlock::release_outcome::expired:
-    case distlock::release_outcome::taken:
-        return complain(chosen, "it was lost before the command ended: another one may have run meanwhile");
-    case distlock::release_outcome::unknown:
-        report_trouble(outcome, lock);
+void report(std::optional<distlock::release_outcome> outcome, const Lock& lock, const options& chosen) {
+    if (outcome == distlock::release_outcome::expired || outcome == distlock::release_outcome::taken) {
+        complain(chosen, "it was lost before the command ended: another one may have run meanwhile");
+    } else if (outcome != distlock::release_outcome::released) {
+        report_trouble(lock, !outcome);
     }
 }
 
@@ -184,7 +180,7 @@ void release_token(distlock::pool<>& redis, const options& chosen, const std::st
             return !ec;
         };
         if (!keep_trying(distlock::lease_clock::now() + chosen.ttl, adopt_and_release)) {
-            report(distlock::release_outcome::unknown, lock, chosen);
+            report_trouble(lock, true);
         }
     });
 }
@@ -239,7 +235,7 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
             release(lock, chosen); // now, because the supervisor may not end for as long as stderr blocks
         const int code = command.wait();
         if (lock.last_error() != without_trouble) { // the renewals have probably failed for the same reason
-            report_trouble(outcome, lock);
+            report_trouble(lock, !outcome);
         }
         return code;
     }

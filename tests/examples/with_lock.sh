@@ -536,16 +536,20 @@ deleted | taken | outage)
     ;;
 renewed_unheard)
     # A renewal whose answer was lost has moved the key's end. So the release goes on after the lease has ended by our clock.
+    # If it then finds the next owner, nobody can tell what has freed the key. But there is no need to warn of the ttl.
     start_server
-    start --ttl 5s job -- sh -c "echo >$folder/runs; exec sleep 100"
-    eventually there runs
-    printf '%s\n' multi 'pexpire job 600000' 'set lease 1 px 5500' 'config set min-replicas-to-write 1' exec | cli >"$folder/multi"
     lease_is_over() { [[ $(cli exists lease) == 0 ]]; }
-    eventually lease_is_over
-    cli config set min-replicas-to-write 0 >/dev/null
-    ends 'a command whose renewals fail' 124
-    lock_is_free || fail 'the key has stayed'
-    expect_part 'the message' "$(<"$folder/err")" 'the lease is over by now'
+    for next in 'exists job' 'set job next'; do
+        rm -f "$folder/runs"
+        start --ttl 5s job -- sh -c "echo >$folder/runs; exec sleep 100"
+        eventually there runs
+        printf '%s\n' multi 'pexpire job 600000' 'set lease 1 px 5500' 'config set min-replicas-to-write 1' exec | cli >"$folder/multi"
+        eventually lease_is_over
+        printf '%s\n' 'config set min-replicas-to-write 0' "$next" | cli >"$folder/next"
+        ends 'a command whose renewals fail' 124
+        lock_is_free || [[ $(cli get job) == next ]] || fail 'the key has stayed'
+        expect_part "the message after $next" "$(<"$folder/err")" 'the lease is over by now'
+    done
     ;;
 hidden)
     # With hidepid, /proc does not list a program that its user may run but not read.
