@@ -46,7 +46,7 @@ inline const std::error_category& error_category() noexcept {
             case errc::unreachable:
                 return "server unreachable, nothing was sent";
             case errc::unknown_outcome:
-                return "no answer from the server, the outcome is unknown";
+                return "the outcome on the server is unknown";
             case errc::refused:
                 return "refused by the server";
             case errc::protocol:
