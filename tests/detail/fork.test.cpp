@@ -2,10 +2,10 @@
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/per_process.hpp"
 #include "support/in_a_fork.hpp"
+#include "support/in_plugin.hpp"
 
 #include <gtest/gtest.h>
 
-#include <dlfcn.h>
 #include <pthread.h>
 
 #include <memory>
@@ -35,10 +35,7 @@ TEST(ProcessMark, is_out_of_date_in_each_child_until_it_is_renewed) {
 
 TEST(ProcessMark, is_out_of_date_for_a_plugin_that_first_runs_in_the_child) {
     per_process<int> number{[made = 0]() mutable { return std::make_unique<int>(++made); }};
-    const auto child = [&] {
-        void* const plugin = ::dlopen(DISTLOCK_PLUGIN, RTLD_NOW);
-        return reinterpret_cast<int (*)(per_process<int>&)>(::dlsym(plugin, "value_in_plugin"))(number);
-    };
+    const auto child = [&] { return test::in_plugin<int(per_process<int>&)>("value_in_plugin")(number); };
     EXPECT_EQ(in_a_fork(child), 2) << "the child has to make an object of its own";
 }
 
@@ -120,10 +117,7 @@ TEST(ProcessMark, is_right_in_fork_handlers_that_run_before_ours) {
 
 // To begin at the first use would be a race with another thread's fork().
 TEST(ProcessMark, forks_are_counted_from_the_time_of_loading) {
-    const auto child = [] {
-        void* const plugin = ::dlopen(DISTLOCK_PLUGIN, RTLD_NOW);
-        return in_a_fork(reinterpret_cast<int (*)()>(::dlsym(plugin, "forks_in_plugin")));
-    };
+    const auto child = [] { return in_a_fork(test::in_plugin<int()>("forks_in_plugin")); };
     EXPECT_GT(in_a_fork(child), 0);
 }
 

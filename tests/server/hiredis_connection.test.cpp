@@ -3,6 +3,7 @@
 #include <distlock/redis_lock.hpp>
 
 #include "support/child_process.hpp"
+#include "support/in_plugin.hpp"
 #include "support/misuse.hpp"
 #include "support/name_service.hpp"
 #include "support/net.hpp"
@@ -11,7 +12,6 @@
 #include "support/signal_storm.hpp"
 #include "support/temp_dir.hpp"
 
-#include <dlfcn.h>
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <sys/mman.h>
@@ -794,9 +794,7 @@ TEST_F(HiredisConnection, SigpipeDoesNotComeFromAPipelineEither) {
 
 // A plugin has its own copy of the error category. The locks would not recognise a code of that copy.
 TEST_F(HiredisConnection, AFailureThatAPluginHasNoticedComesWithTheCallersErrorCode) {
-    void* const plugin = ::dlopen(DISTLOCK_PLUGIN, RTLD_NOW);
-    ASSERT_NE(plugin, nullptr);
-    const auto ping_in_plugin = reinterpret_cast<void (*)(hiredis_connection&)>(::dlsym(plugin, "ping_in_plugin"));
+    const auto ping_in_plugin = test::in_plugin<void(hiredis_connection&)>("ping_in_plugin");
     test::redis_server doomed;
     hiredis_connection conn{doomed.url_unix()};
     ASSERT_TRUE(run(conn, {"PING"}).is_status("PONG"));
