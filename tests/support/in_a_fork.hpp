@@ -37,7 +37,7 @@ int in_a_fork(Child child) {
     eventually(others_sleep, std::chrono::seconds{1});
     const auto pid = ::fork();
     if (pid == 0) {
-        ::_exit(child());
+        ::_exit([&]() noexcept { return child(); }()); // after an exception the child would run the other tests
     }
     int status = -1;
     EXPECT_EQ(::waitpid(pid, &status, 0), pid);
