@@ -160,6 +160,29 @@ TEST(Hold, the_next_hold_has_tokens_of_its_own) {
     EXPECT_TRUE(second.stop_requested());
 }
 
+TEST(Hold, a_token_from_before_a_hold_is_for_that_hold) {
+    hold it;
+    const auto too_early = it.stop_token();
+    EXPECT_EQ(it.stop_token(), too_early);
+    it.grant(first_sent, first_sent, 10s);
+    EXPECT_EQ(it.stop_token(), too_early);
+    it.end();
+    const auto in_between = it.stop_token();
+    it.grant(first_sent + 1s, first_sent + 1s, 10s);
+    lose(it, loss_reason::taken);
+    EXPECT_TRUE(in_between.stop_requested());
+    EXPECT_FALSE(too_early.stop_requested());
+}
+
+TEST(Hold, a_loss_still_shows_after_the_end_but_not_in_the_next_hold) {
+    granted it;
+    lose(it, loss_reason::taken);
+    it.end();
+    EXPECT_TRUE(it.stop_token().stop_requested());
+    it.grant(first_sent + 1s, first_sent + 1s, 10s);
+    EXPECT_FALSE(it.stop_token().stop_requested());
+}
+
 TEST(Hold, the_longest_ttl_begins_anew_with_each_hold) {
     hold it;
     it.adopt(first_sent, first_sent, 10s, 1min);

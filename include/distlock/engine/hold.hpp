@@ -56,7 +56,9 @@ public:
         is_unanswered_ = false;
         loss_ = loss_reason::none;
         const std::lock_guard guard{stop_mutex_}; // an observer that hears of the last loss may ask for the token
-        stop_ = std::stop_source{std::nostopstate};
+        if (!std::exchange(stop_is_for_next_, false)) {
+            stop_ = std::stop_source{std::nostopstate};
+        }
         active_ = true;
     }
 
@@ -153,11 +155,14 @@ public:
     milliseconds longest_ttl() const noexcept { return longest_ttl_; }
     loss_reason loss() const noexcept { return loss_; }
 
-    /// A token that is stopped when this hold is lost. Allocates at the first call in a hold.
+    /// A token that is stopped when this hold is lost. Between two holds it is for the next one, unless the last was lost. Allocates once for
+    /// each hold.
     std::stop_token stop_token() {
         const std::lock_guard guard{stop_mutex_};
-        if (!stop_.stop_possible()) {
+        const bool is_for_next = !active_ && loss_ == loss_reason::none;
+        if (!stop_.stop_possible() || (is_for_next && !stop_is_for_next_)) {
             stop_ = std::stop_source{};
+            stop_is_for_next_ = is_for_next;
             if (loss_ != loss_reason::none) {
                 stop_.request_stop(); // nobody can have a callback on it yet
             }
@@ -180,6 +185,7 @@ private:
     std::atomic<bool> is_unanswered_{false};
     std::mutex stop_mutex_;
     std::stop_source stop_{std::nostopstate};
+    bool stop_is_for_next_ = false;
 };
 
 } // namespace distlock::detail
