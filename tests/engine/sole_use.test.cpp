@@ -50,6 +50,29 @@ TEST_F(SoleUse, waits_until_the_other_call_has_returned) {
     EXPECT_EQ(manual_clock::elapsed(), 4s);
 }
 
+// Otherwise a thread that makes one call after the other would keep the waiting one out for ever.
+TEST_F(SoleUse, the_next_call_leaves_a_gap_for_a_thread_that_waits) {
+    auto gap = lease_clock::duration::zero();
+    manual_clock::at(1ms, [&] {
+        leave();
+        const auto begun = manual_clock::now();
+        EXPECT_TRUE(use{users});
+        gap = manual_clock::now() - begun;
+    });
+    EXPECT_TRUE(use{users});
+    const auto entered_at = manual_clock::now();
+    use::pause();
+    const auto between_looks = manual_clock::now() - entered_at;
+    EXPECT_GE(gap, 2 * between_looks);
+}
+
+TEST_F(SoleUse, there_is_no_gap_when_nobody_waits_any_more) {
+    manual_clock::at(1ms, [this] { leave(); });
+    EXPECT_TRUE(use{users});
+    EXPECT_TRUE(use{users});
+    EXPECT_EQ(manual_clock::elapsed(), 1ms);
+}
+
 TEST_F(SoleUse, fails_at_once_beside_the_destructor) {
     users.is_closing = true;
     manual_clock::at(1ms, [this] { leave(); });

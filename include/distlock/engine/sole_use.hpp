@@ -27,6 +27,7 @@ struct lock_users {
     std::atomic<bool> is_acquiring{false};
     std::atomic<bool> is_closing{false};
     std::atomic<bool> is_called_by_callback{false};
+    std::atomic<bool> is_awaited{false}; // not a count, which would stay wrong in a forked child
 };
 
 /// Gives the calling thread exclusive use of a lock object. If another thread is in a call on it:
@@ -46,6 +47,10 @@ public:
         constexpr std::chrono::seconds longest_standoff{3};
         auto gives_up_at = time_point::max();
         int refusals = 0;
+        // Leave a gap for a thread that waits. Otherwise it would never get in between the calls of a loop.
+        if (users.is_awaited.load(std::memory_order_relaxed) && users.is_awaited.exchange(false)) {
+            Clock::sleep_until(Clock::now() + 10 * between_looks, {});
+        }
         while (!enters(users) && !users.is_closing) {
             const bool acquires = users.is_acquiring;
             const auto now = Clock::now();
@@ -63,18 +68,19 @@ public:
                 break;
             } else {
                 refusals = 0;
+                users.is_awaited = true;
                 pause();
+                users.is_awaited = false;
             }
         }
     }
-    static void pause() noexcept {
-        constexpr std::chrono::microseconds moment{50};
-        Clock::sleep_until(Clock::now() + moment, {});
-    }
+    static void pause() noexcept { Clock::sleep_until(Clock::now() + between_looks, {}); }
     explicit operator bool() const noexcept { return static_cast<bool>(*call_); }
     errc why_not() const noexcept { return why_not_; }
 
 private:
+    static constexpr std::chrono::microseconds between_looks{50};
+
     bool enters(lock_users<Lease>& users) noexcept {
         if (notices::is_in_callback()) { // first, so that a thread that finds us inside knows why
             users.is_called_by_callback = true;
