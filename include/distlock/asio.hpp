@@ -75,7 +75,8 @@ public:
     /// The pool's connection type.
     using connection = typename state::engine::connection_type;
 
-    /// As the constructors of `Lock`. Does not acquire the lock and does no I/O. Throws errc::invalid_argument for a bad key or option.
+    /// As the constructors of `Lock`. Does not acquire the lock and does no I/O. Throws errc::invalid_argument for a bad key or option, and for any
+    /// watchdog but `over.watchdog()`.
     /// @{
     basic_asio_lock(basic_asio_pool<connection>& over, std::string key,
                     lock_options options = detail::defaults<lock_options>()) requires
@@ -208,11 +209,10 @@ private:
 
     template <class... What>
     static auto make(basic_asio_pool<connection>& over, bool is_shared, lock_options options, What... what) {
-        if (options.watchdog != nullptr && options.watchdog->is_on_event_loop() &&
-            options.watchdog != over.watchdog()) {
+        if (options.watchdog != nullptr && options.watchdog != over.watchdog()) {
             throw std::system_error{errc::invalid_argument,
                                     "construct " + detail::in_quotes(first_key(what...)) +
-                                        ": the watchdog belongs to another asio_pool: use that of the lock's own"};
+                                        ": the watchdog has to run on the lock's own event loop: use pool.watchdog()"};
         }
         const auto& on = over.server_->on;
         auto made = detail::make_on<state>(on, over.server_, is_shared, std::move(options), std::move(what)...);

@@ -28,7 +28,7 @@ struct lock_options {
     std::chrono::milliseconds min_hold{0};
     /// The watchdog does not renew the lease beyond this time after it was granted: ttl or more. An explicit extend() ignores this limit.
     std::chrono::milliseconds max_hold = unlimited;
-    /// Renews the lease while it is held (watchdog.hpp). It must outlive the lock, and for an asio_lock the io_context. Null: the lease is not renewed.
+    /// Renews the lease while it is held (watchdog.hpp). It must outlive the lock. An asio_lock only takes that of its pool. Null: the lease is not renewed.
     renewer* watchdog = nullptr;
     /// The watchdog calls observer::endangered when only this much of the lease is left. 0, or no watchdog: never. Choose less than
     /// two thirds of the ttl, because a healthy lease is renewed when that much is left.

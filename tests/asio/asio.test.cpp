@@ -1007,6 +1007,19 @@ TEST_F(asio_test, APoolsWatchdogIsOnlyForItsOwnLocks) {
     }
 }
 
+// A thread would go on renewing what the program has released while the loop stands still, and the loop would have to wait for it.
+TEST_F(asio_test, TheWatchdogOfAThreadIsRefused) {
+    watchdog<hiredis_connection> thread{server().url_unix()};
+    try {
+        const asio_lock lock{redis, "orders", {.watchdog = &thread}};
+        ADD_FAILURE() << "the watchdog was accepted";
+    } catch (const std::system_error& error) {
+        EXPECT_EQ(error.code(), errc::invalid_argument);
+        EXPECT_NE(std::string{error.what()}.find("pool.watchdog()"), std::string::npos) << error.what();
+    }
+    run(); // if it was accepted, the lock has to end before the thread
+}
+
 TEST_F(asio_test, WorkIsCancelledOnTimeIfItBeginsByShorteningTheLease) {
     asio_pool patient{io, server().url_unix(), {.command_timeout = 10min}};
     asio_lock lock{patient, "k", {.ttl = 10min}};
@@ -1048,62 +1061,6 @@ TEST_F(asio_test, WorkThatStoodStillUntilItsLeaseWasOverIsNoSuccess) {
     io.run();
     EXPECT_FALSE(was_held);
     EXPECT_EQ(lock.lost(), loss_reason::expired);
-}
-
-class asio_with_a_thread : public asio_test {
-protected:
-    /// Without the tripwire, because a release may wait for the thread.
-    void run_loop() {
-        io.restart();
-        io.run();
-    }
-    void TearDown() override { run_loop(); } // the locks end on the loop, and the watchdog has to outlive them
-
-    watchdog<hiredis_connection> thread{server().url_unix()};
-};
-
-// The release has to wait for the loop, but the thread does not.
-TEST_F(asio_with_a_thread, WhatTheProgramHasGivenUpExpiresWhileTheLoopStandsStill) {
-    const lock_options how{.ttl = 1s, .watchdog = &thread};
-    asio_lock unlocked{redis, "unlocked", how};
-    asio_lock released{redis, "released", how};
-    asio_lock wanted_again{redis, "wanted again", how};
-    asio_lock cancelled{redis, "cancelled", how};
-    std::optional<asio_lock> destroyed{std::in_place, redis, "destroyed", how};
-    std::optional<asio_lock> never_told{std::in_place, redis, "never told", how};
-    const callback ignore = [](std::error_code) {};
-    for (auto* const each : {&unlocked, &released, &wanted_again, &*destroyed}) {
-        each->async_lock(ignore);
-    }
-    cancelled.async_lock(cancellable());
-    never_told->async_lock(late(ignore));
-    run_loop();
-
-    unlocked.unlock();
-    released.async_release([](std::error_code, release_outcome) {});
-    wanted_again.unlock();
-    wanted_again.async_lock(ignore);
-    destroyed.reset();
-    never_told.reset();
-    cancel();
-    run_late();
-    EXPECT_TRUE(test::eventually([this] { return lock_keys().empty(); }))
-        << "still renewed: " << ::testing::PrintToString(lock_keys());
-}
-
-TEST_F(asio_with_a_thread, ANewLeaseIsRenewedAfterAnUnlockAndACancellation) {
-    asio_lock lock{redis, "k", {.ttl = 6s, .watchdog = &thread}};
-    lock.unlock();
-    lock.async_lock(cancellable());
-    run_loop();
-    cancel();
-    run_late();
-    lock.async_lock(late(callback{[](std::error_code) {}})); // the program has not even heard of this lease
-    run_loop();
-    const auto before = thread.count().renewals;
-    EXPECT_TRUE(test::eventually([&] { return thread.count().renewals > before; }));
-    run_late();
-    EXPECT_TRUE(lock.owns_lock());
 }
 
 TEST_F(asio_test, AnOwnerThatLocksAgainDoesNotWaitBehindOthers) {

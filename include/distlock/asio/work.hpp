@@ -40,8 +40,7 @@ struct asio_view {
     std::uint64_t known = 0;    // the attempt whose lease the program has heard of, and has not released
     std::weak_ptr<void> term{}; // alive while a while_held() uses the lock
     std::string why{};
-    std::atomic<std::uint64_t> unlocks{0};  // how often the program has begun to release it
-    std::atomic<std::uint64_t> declined{0}; // the last attempt that was granted, but reported as cancelled
+    std::atomic<std::uint64_t> unlocks{0}; // how often the program has begun to release it
     process_mark process{};
 
     /// The program does not want the lock any more. Returns the attempt whose lease it has heard of.
@@ -62,7 +61,6 @@ struct asio_state {
         using Lock::give_back;
         using Lock::latest_answer;
         using Lock::Lock;
-        using Lock::renew_until;
         using Lock::unlock_without_waiting;
         using typename Lock::connection_type;
     };
@@ -79,8 +77,6 @@ struct asio_state {
         , keys{(text_of(what) + ...) + (options.fenced ? " and their counters" : "")}
         , lock{server->conn, std::move(what)..., options} {
         asks_for += lock.key();
-        // The release waits for the loop, which may never run again. A watchdog's thread must not keep the key alive meanwhile.
-        lock.renew_until([this] { return seen->unlocks != unlocks_before || seen->declined == attempts; });
         if (options.replicas > 0) { // the server drops the releases behind a WAIT if their connection is closed
             server->on->prolong_farewell(std::clamp(longest_count(options), longest_blocking, longest_backlog));
         }
@@ -112,14 +108,12 @@ struct asio_state {
     const std::chrono::milliseconds gives_up_after;
     std::string asks_for;   // its kind, and the first key
     const std::string keys; // all of them
-    // The watchdog reads these three for as long as `lock` exists.
-    const std::shared_ptr<asio_view> seen = std::make_shared<asio_view>();
-    std::atomic<std::uint64_t> attempts{0};       // the last one has the present lease, if there is one
-    std::atomic<std::uint64_t> unlocks_before{0}; // seen->unlocks when the program asked for that attempt
     engine lock;
     turns turn{*server->on};
-    fiber_clock::monitor lease{}; // notified when the lease is released or its end changes
-    std::stop_source gone{};      // stopped when the program destroys its lock object
+    fiber_clock::monitor lease{};           // notified when the lease is released or its end changes
+    std::atomic<std::uint64_t> attempts{0}; // the last one has the present lease, if there is one
+    std::stop_source gone{};                // stopped when the program destroys its lock object
+    const std::shared_ptr<asio_view> seen = std::make_shared<asio_view>();
 };
 
 /// What the operations of an Asio lock do on fibers.
@@ -164,7 +158,6 @@ struct asio_work {
                 const auto work = [&](std::error_code& ec) {
                     if (!its->lock.owns_lock()) {
                         ++its->attempts;
-                        its->unlocks_before = op->unlocks_before;
                     }
                     const bool is_ours = others == nullptr && its->lock.acquire(me.limit, op->stop(), ec, nullptr);
                     if (is_ours && op->stop().stop_requested()) { // cancelled meanwhile
@@ -310,9 +303,6 @@ private:
             // The lock may have been released before the program could hear of it.
             const bool is_over = is_new ? is_unwanted || seen->unlocks != unlocks : seen->known != attempt;
             if (has_it && (is_over || !seen->process.is_current())) {
-                if (is_new) {
-                    seen->declined = attempt;
-                }
                 return false;
             }
             if (is_new) {

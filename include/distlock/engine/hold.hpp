@@ -9,7 +9,6 @@
 #include <atomic>
 #include <chrono>
 #include <cstdint>
-#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -112,11 +111,6 @@ public:
     void script_unknown() noexcept { script_pending_ = true; }
     bool script_pending() const noexcept { return script_pending_; }
 
-    /// For an owner whose releases have to wait for an event loop. A lease is not renewed any more once `is_given_up` returns true. That is called on
-    /// the watchdog's thread, so set it before the first hold.
-    void renew_until(std::function<bool()> is_given_up) noexcept { is_given_up_ = std::move(is_given_up); }
-    bool is_given_up() const { return is_given_up_ && is_given_up_(); }
-
     /// Ends the hold without a loss.
     void end() noexcept { active_ = false; }
     /// The same in a forked child. A thread of the parent may have had the mutex during the fork.
@@ -176,7 +170,6 @@ private:
     std::uint64_t pending_on_ = 0; // the stream of all unanswered extensions; 0 if it is unknown, or there are several
     milliseconds longest_ttl_{0};
     bool script_pending_ = false;
-    std::function<bool()> is_given_up_;
     // Atomic, because the owner may read them while a watchdog renews the lease, or while the owner's event loop releases it.
     std::atomic<bool> active_{false};
     std::atomic<time_point> valid_until_{time_point{}};

@@ -145,9 +145,7 @@ public:
         if (is_hurried_) { // extend() may have made it longer than that
             ttl_ = std::max(ttl_, ttl_for(hold_.valid_until() - now));
         }
-        const bool adds_time =
-            ttl_ > milliseconds::zero() && (is_hurried_ || validity(now, ttl_) > hold_.valid_until());
-        if (!adds_time || hold_.is_given_up()) {
+        if (ttl_ <= milliseconds::zero() || (!is_hurried_ && validity(now, ttl_) <= hold_.valid_until())) {
             next_ = time_point::max();
             return false;
         }
