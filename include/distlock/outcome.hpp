@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <iosfwd>
 
 namespace distlock {
 
@@ -33,5 +34,23 @@ enum class loss_reason : std::uint8_t {
     /// reason, call extend() before that, for example after observer::endangered().
     unreachable,
 };
+
+/// Prints the enumerator's name. (These are templates, so that a program's own operator is preferred.)
+/// @{
+template <class Char, class Traits>
+std::basic_ostream<Char, Traits>& operator<<(std::basic_ostream<Char, Traits>& out, release_outcome outcome) {
+    return out << (outcome == release_outcome::released  ? "released"
+                   : outcome == release_outcome::expired ? "expired"
+                   : outcome == release_outcome::taken   ? "taken"
+                                                         : "unknown");
+}
+template <class Char, class Traits>
+std::basic_ostream<Char, Traits>& operator<<(std::basic_ostream<Char, Traits>& out, loss_reason why) {
+    return out << (why == loss_reason::none      ? "none"
+                   : why == loss_reason::expired ? "expired"
+                   : why == loss_reason::taken   ? "taken"
+                                                 : "unreachable");
+}
+/// @}
 
 } // namespace distlock
