@@ -10,6 +10,7 @@
 #include <iostream>
 #include <memory>
 #include <mutex>
+#include <system_error>
 
 namespace {
 
@@ -24,6 +25,12 @@ long long integer(redisContext& context, const char* command) {
     return answer && answer->type == REDIS_REPLY_INTEGER ? answer->integer : -1;
 }
 
+/// Connects a broken context again. Returns true if the server answers within five seconds.
+bool reconnect(redisContext& context) {
+    return redisReconnect(&context) == REDIS_OK && redisSetTimeout(&context, {5, 0}) == REDIS_OK &&
+           integer(context, "EXISTS orders:42") >= 0;
+}
+
 } // namespace
 
 int main(int argc, char** argv) try {
@@ -36,9 +43,25 @@ int main(int argc, char** argv) try {
     distlock::hiredis_ref borrowed{context.get()}; // does not close the context
     distlock::redis_lock lock{borrowed, "orders:42"};
 
-    {
+    bool has_failed = false;
+    try {
         const std::lock_guard guard{lock};
         std::cout << "locked; keys there: " << integer(*context, "EXISTS orders:42") << '\n';
+    } catch (const std::system_error& trouble) {
+        std::cerr << trouble.what() << '\n';
+        has_failed = true;
+    }
+    // An attempt or a release without an answer breaks the context, and may leave the key taken. The lock's destructor frees it, but only over a
+    // context that works.
+    if (context->err != 0) {
+        std::cerr << "connecting again after: " << context->errstr << '\n';
+        has_failed = true;
+        if (reconnect(*context)) {
+            borrowed.reset(context.get());
+        }
+    }
+    if (has_failed) {
+        return 1;
     }
     std::cout << "unlocked; keys there: " << integer(*context, "EXISTS orders:42") << '\n';
 } catch (const std::exception& trouble) {
