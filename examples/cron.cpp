@@ -6,6 +6,7 @@
 //
 // A period begins with each run, so the runs drift later by a few round trips and about 25 ms each.
 // This program does not end the command if it is killed or loses the lock. with_lock does.
+// Ctrl-C during a run ends this program only if it ends the command, by the signal or with exit code 130.
 #include <distlock/distlock.hpp>
 #include <distlock/pool.hpp>
 
@@ -17,6 +18,15 @@
 #include <string>
 
 #include <sys/wait.h>
+
+namespace {
+
+/// During system(), Ctrl-C reaches only the command. That dies of the signal, or handles it and ends with the usual code.
+bool was_interrupted(int status) {
+    return WIFSIGNALED(status) ? WTERMSIG(status) == SIGINT : WEXITSTATUS(status) == 128 + SIGINT;
+}
+
+} // namespace
 
 int main(int argc, char** argv) try {
     int seconds = 0;
@@ -34,7 +44,7 @@ int main(int argc, char** argv) try {
         "cron:" + command,
         {.ttl = period, .min_hold = period, .watchdog = &watchdog, .give_up_after = distlock::unlimited}};
     int status = 0;
-    while (!WIFSIGNALED(status) || WTERMSIG(status) != SIGINT) { // during system(), Ctrl-C ends only the command
+    while (!was_interrupted(status)) {
         distlock::while_held(turn, {}, [&](const std::stop_token&) { status = std::system(command.c_str()); });
     }
     return 128 + SIGINT;

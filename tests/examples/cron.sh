@@ -15,6 +15,8 @@ runs=$(wc -l <"$folder/runs")
 # Ctrl-C reaches only the command while that runs.
 run timeout 20 env --default-signal=INT "$1" "unix://$folder/socket" 1 'kill -INT $$'
 expect 'after Ctrl-C' "$code" 130
+run timeout 20 env --default-signal=INT "$1" "unix://$folder/socket" 1 'trap "exit 130" INT; kill -INT $$'
+expect 'after a Ctrl-C that the command has handled' "$code" 130
 
 run timeout 20 env --default-signal=INT "$1" "unix://$folder/socket" 5min 'kill -INT $$'
 expect 'with a unit behind the seconds' "$code" 2
