@@ -20,6 +20,13 @@
 namespace seckill {
 namespace {
 
+std::int64_t stock_in(const distlock::reply& answer) {
+    if (answer.is_nil()) {
+        throw std::runtime_error{"the stock is gone from the server: it may have restarted without its data"};
+    }
+    return std::stoll(answer.text());
+}
+
 using clock = std::chrono::steady_clock;
 using distlock::hiredis_connection;
 
@@ -170,7 +177,7 @@ private:
         try {
             const auto [counted, stock] = ask(redis_, {"INCR", shop_.inside_key}, {"GET", shop_.stock_key});
             alone = alone && counted.is_integer(1);
-            const auto left = std::stoll(stock.text());
+            const auto left = stock_in(stock);
             if (left > 0) {
                 ask(redis_, {"SET", shop_.stock_key, std::to_string(left - 1)}, {"DECR", shop_.inside_key});
                 ++mine_.sold;
@@ -233,7 +240,7 @@ public:
     stall(const stall&) = delete;
     stall& operator=(const stall&) = delete;
 
-    std::int64_t left() { return std::stoll(ask(redis_, {"GET", shop_.stock_key}).text()); }
+    std::int64_t left() { return stock_in(ask(redis_, {"GET", shop_.stock_key})); }
 
 private:
     hiredis_connection& redis_;

@@ -146,6 +146,16 @@ own_server)
     only_mine_is_left() { [[ $(cli keys '*') == mine ]]; }
     eventually only_mine_is_left # a release that nobody waited for may be on its way
     nothing_left || fail 'a private server was started too'
+
+    start_long_sale --url "unix://$folder/socket"
+    eventually sale_is_on
+    inside=$(cli keys '*:inside')
+    # A buyer may write the stock once more. Those that miss it do not count themselves out.
+    stock_is_missed() { cli del "${inside%inside}stock" >"$folder/del" && (($(cli get "$inside") > 2)); }
+    eventually stock_is_missed
+    kill -INT "$pid"
+    wait "$pid" || true
+    expect_part 'message after the server has lost its data' "$(<"$folder/err")" 'the stock is gone from the server'
     ;;
 no_server)
     run "$seckill" --url "unix://$folder/nobody"
