@@ -160,6 +160,23 @@ TEST_F(Fork, a_child_gets_a_stopped_token_for_the_lease_of_its_parent) {
     EXPECT_EQ(in_a_fork([this] { return lock->stop_token().stop_requested() ? 1 : 0; }), 0);
 }
 
+TEST_F(Fork, a_childs_first_loss_stops_its_own_early_token_and_not_its_parents) {
+    redis.expect(del(same_as(token))).answers(yes());
+    lock->release();
+    const auto parents = lock->stop_token();
+    for (const bool asks_early : {true, false}) {
+        const int status = in_a_fork([&] {
+            const auto early = asks_early ? lock->stop_token() : std::stop_token{};
+            std::string mine;
+            redis.expect(set(capture(mine)));
+            lock->lock();
+            manual_clock::advance(1h);
+            return lock->owns_lock() ? 1 : parents.stop_requested() ? 2 : early.stop_requested() != asks_early ? 3 : 0;
+        });
+        EXPECT_EQ(status, 0) << "asks early: " << asks_early;
+    }
+}
+
 TEST_F(Fork, a_child_is_told_of_no_loss_of_its_parents) {
     manual_clock::advance(1h);
     const int status = in_a_fork([this] {

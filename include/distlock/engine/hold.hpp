@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/fork.hpp"
 #include "distlock/detail/limits.hpp"
 #include "distlock/outcome.hpp"
 
@@ -113,10 +114,15 @@ public:
 
     /// Ends the hold without a loss.
     void end() noexcept { active_ = false; }
-    /// The same in a forked child. A thread of the parent may have had the mutex during the fork.
+    /// The same in a forked child, where only the first call counts. A thread of the parent may have had the mutex during the fork, and the
+    /// callbacks of its tokens must not run here.
     void leave_to_parent() noexcept {
-        end();
-        std::construct_at(&stop_mutex_);
+        if (!process_.is_current()) {
+            process_.renew();
+            end();
+            std::construct_at(&stop_mutex_);
+            stop_is_for_next_ = false;
+        }
     }
 
     /// Marks the hold as lost. Only the first call returns a stop source. The caller has to request a stop on it, which runs the user's
@@ -179,6 +185,7 @@ private:
     std::mutex stop_mutex_;
     std::stop_source stop_{std::nostopstate};
     bool stop_is_for_next_ = false;
+    process_mark process_{};
 };
 
 } // namespace distlock::detail
