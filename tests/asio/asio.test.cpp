@@ -1654,6 +1654,40 @@ TEST(asio_context, AContextThatEndsDuringAPlannedFailoverLeavesNoKeyAtTheNextMas
     EXPECT_TRUE(test::eventually([&] { return replica.connect_admin().pttl("k") == -2; }));
 }
 
+TEST(asio_context, RepeatsAReleaseAtTheNextMasterForAsLongAsAnExtendedLeaseLasts) {
+    const test::redis_server master;
+    const test::redis_server replica{
+        {.args = {"--replicaof", "127.0.0.1", std::to_string(master.port()), "--replica-read-only", "no"}}};
+    auto first = master.connect_admin();
+    auto next = replica.connect_admin();
+    ASSERT_TRUE(test::eventually([&] { return !first.command({"ROLE"}).elements().at(2).elements().empty(); }));
+    const test::sentinel watches{master.port(), 1};
+    asio::io_context io;
+    const auto keeps_running = asio::make_work_guard(io);
+    const auto run_until = [&io](auto holds) {
+        return test::eventually([&] {
+            io.run_for(20ms);
+            return holds();
+        });
+    };
+    asio_pool found{io, {watches.url()}, "mymaster"};
+    asio_lock lock{found, "k", {.ttl = 2s}};
+    bool is_extended = false;
+    lock.async_lock([](std::error_code ec) { EXPECT_FALSE(ec); });
+    lock.async_extend(10min, [&](std::error_code, bool is_ours) { is_extended = is_ours; });
+    ASSERT_TRUE(run_until([&] { return is_extended && next.pttl("k") > 0; }));
+    const auto token = first.command({"GET", "k"}).text();
+    lock.unlock();
+    ASSERT_TRUE(run_until([&] { return next.pttl("k") == -2; }));
+    next.command({"SET", "k", token, "PX", "600000"}); // as if it had missed the release
+    first.command({"SET", "over a ttl", "", "PX", "3000"});
+    ASSERT_TRUE(run_until([&] { return first.pttl("over a ttl") == -2; }));
+    ASSERT_TRUE(run_until([&] {
+        return !watches.connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"}).is_error();
+    }));
+    EXPECT_TRUE(run_until([&] { return replica.connect_admin().pttl("k") == -2; }));
+}
+
 TEST(asio_context, AContextThatEndsAfterItsClusterMasterWasReplacedLeavesNoKeyAtTheNextOne) {
     test::cluster whole;
     const auto slot =

@@ -61,6 +61,7 @@ struct asio_state {
         using Lock::give_back;
         using Lock::latest_answer;
         using Lock::Lock;
+        using Lock::longest_stay;
         using Lock::unlock_without_waiting;
         using typename Lock::connection_type;
     };
@@ -71,7 +72,6 @@ struct asio_state {
     asio_state(std::shared_ptr<server_type> over, bool is_for_several, const lock_options& options, What... what)
         : server{std::move(over)}
         , is_shared{is_for_several}
-        , ttl{options.ttl}
         , gives_up_after{options.give_up_after}
         , asks_for{kind_of(options, (std::is_same_v<What, std::vector<std::string>> || ...))}
         , keys{(text_of(what) + ...) + (options.fenced ? " and their counters" : "")}
@@ -104,7 +104,6 @@ struct asio_state {
 
     const std::shared_ptr<server_type> server;
     const bool is_shared; // several owners can hold the lock at once
-    const std::chrono::milliseconds ttl;
     const std::chrono::milliseconds gives_up_after;
     std::string asks_for;   // its kind, and the first key
     const std::string keys; // all of them
@@ -253,7 +252,7 @@ private:
     static void release(state& its, std::uint64_t known) {
         its.attempts == known ? its.lock.unlock() : its.lock.give_back();
         its.lease.notify_all();
-        its.server->dog->look_after_releases(its.ttl);
+        its.server->dog->look_after_releases(its.lock.longest_stay());
     }
 
     /// Gives back the lease of this attempt, which the program has cancelled. Ends the turn.
@@ -288,7 +287,7 @@ private:
         const bool has_it = its->lock.owns_lock() && !met.ec;
         const bool is_new = has_it && !had_it;
         if (!has_it) { // a release or an undo may be left to the connection
-            its->server->dog->look_after_releases(its->ttl);
+            its->server->dog->look_after_releases(its->lock.longest_stay());
         }
         const auto attempt = its->attempts.load();
         if (is_new) {
