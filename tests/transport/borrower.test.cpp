@@ -734,6 +734,19 @@ TEST_F(Borrower, the_command_timeout_also_ends_a_wait_that_can_be_stopped_while_
     lock.obey(nullptr);
 }
 
+// Such a wait goes in steps. A thread that sleeps while another one connects only learns of the failure at the end of a step, as happens here.
+TEST_F(Borrower, a_failure_to_connect_also_ends_the_wait_for_a_release_that_can_be_stopped) {
+    constexpr std::array<std::string_view, 2> release{"DEL", "k"};
+    const std::stop_source stop;
+    const auto token = stop.get_token();
+    lock.obey(&token);
+    there.connecting = stream::progress::pending;
+    lock.entrust(release, {}, ec);
+    EXPECT_EQ(time_taken_by([&] { lock.receive(in(10s), ec); }), 1s);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    lock.obey(nullptr);
+}
+
 TEST_F(Borrower, after_a_stop_it_waits_twice_as_long_as_the_latest_answer_took_and_at_least_50_ms) {
     answer_only_logins();
     std::stop_source stop;

@@ -498,7 +498,9 @@ private:
     /// Waits for the reply. Returns false if it has not arrived.
     bool wait(conversation<Clock>& over, question<Clock>& asked, time_point deadline, const std::stop_token& stop,
               lease_clock::duration deafness = {}) {
-        return until_stop(deadline, stop, deafness, [&](time_point until) { return over.wait(asked, bell_, until); });
+        bool cannot_send = false; // we may learn that at the very end of a step, and the next step would not know
+        const auto step = [&](time_point until) { return over.wait(asked, bell_, until, &cannot_send) || cannot_send; };
+        return until_stop(deadline, stop, deafness, step) && asked.is_settled();
     }
     /// Takes an extra connection. Returns nullptr if none is free by `free_by`, or if it is not open by `open_by`; then the next caller goes on
     /// connecting.
