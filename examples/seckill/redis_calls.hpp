@@ -46,10 +46,17 @@ inline both ask(distlock::hiredis_connection& redis, words first, words second) 
         checked({}, ec, redis);
     };
     const auto receive = [&] { return checked(redis.receive(soon(), ec), ec, redis); };
-    send(first);
-    send(second);
-    auto one = receive();
-    return {std::move(one), receive()};
+    try {
+        send(first);
+        send(second);
+        auto one = receive();
+        return {std::move(one), receive()};
+    } catch (const std::runtime_error&) {
+        while (redis.received() < redis.sent()) { // or the next caller would get our reply
+            redis.receive(soon(), ec);
+        }
+        throw;
+    }
 }
 
 /// Returns the value of `field` in this section of INFO, up to the end of the line. Empty if there is no such field.

@@ -85,6 +85,7 @@ struct shop {
     std::atomic<std::uint64_t> finished = 0;
     std::atomic<std::uint64_t> granted = 0;
     std::atomic<int> inside = 0;
+    std::atomic<bool> has_broken_off{false}; // a purchase has, so the server's counter may be too high
 
     hiredis_connection redis{url, patient};
     polling_lock one_for_all{redis, lock_key, {.ttl = chosen.ttl}, how.policy};
@@ -176,7 +177,7 @@ private:
         bool alone = shop_.inside++ == 0;
         try {
             const auto [counted, stock] = ask(redis_, {"INCR", shop_.inside_key}, {"GET", shop_.stock_key});
-            alone = alone && counted.is_integer(1);
+            alone = alone && (counted.is_integer(1) || shop_.has_broken_off);
             const auto left = stock_in(stock);
             if (left > 0) {
                 ask(redis_, {"SET", shop_.stock_key, std::to_string(left - 1)}, {"DECR", shop_.inside_key});
@@ -186,6 +187,7 @@ private:
             }
         } catch (const std::exception& why) {
             ++mine_.broken;
+            shop_.has_broken_off = true;
             mine_.trouble = why.what();
         }
         --shop_.inside;
@@ -324,7 +326,8 @@ sale_result hold_sale(const options& chosen, const setting& how, const std::stri
     }
     result.total = here.end - begin;
     std::sort(result.times.begin(), result.times.end());
-    result.lock_commands = calls_so_far(redis, queues) - calls_before - (queues ? 0 : result.sold);
+    const auto other_calls = calls_before + (queues ? 0 : result.sold);
+    result.lock_commands = std::max(calls_so_far(redis, queues), other_calls) - other_calls; // a restart resets them
     result.left = goods.left();
     return std::move(result);
 }
