@@ -204,6 +204,26 @@ TEST_F(Ballot, is_more_patient_if_an_extension_depends_on_a_slow_master) {
     EXPECT_EQ(shared->at(manual_clock::now()), 500ms);
 }
 
+TEST_F(Ballot, is_more_patient_if_only_a_slow_master_can_outvote_an_old_key) {
+    for (const bool is_silent : {false, true}) {
+        manual_clock::reset();
+        std::array<busy_master, 3> all;
+        const auto shared = waiting(patience);
+        detail::ballot<busy_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, shared};
+        const auto patience_after_a_round = [&] {
+            all[0].answers(ok);
+            all[1].answers(reply::integer(-7));
+            all[2].answers(ok, 150ms);
+            all[2].answers_until = is_silent ? manual_clock::start() - 1ms : manual_clock::now();
+            over.ask(acquire, manual_clock::now() + 10s, ec);
+            manual_clock::advance(2 * patience);
+            return shared->at(manual_clock::now());
+        };
+        EXPECT_EQ(patience_after_a_round(), patience) << "the key may be a rival's vote";
+        EXPECT_EQ(patience_after_a_round(), is_silent ? patience : 500ms);
+    }
+}
+
 TEST_F(Ballot, does_not_take_a_master_that_refuses_for_a_slow_one) {
     std::array<busy_master, 3> all;
     all[0].answers(ok);

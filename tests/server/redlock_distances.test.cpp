@@ -175,6 +175,21 @@ TEST_F(RedlockRegions, one_of_those_who_try_at_the_same_time_gets_a_free_lock) {
     EXPECT_EQ(owners, 5);
 }
 
+// The near masters answer in time, so no round is missed. But only the far one can outvote the old key.
+TEST_F(RedlockRegions, a_waiter_with_an_old_key_in_its_way_grows_patient_for_a_slow_master) {
+    far[2].clear();
+    far[2].on(at_command::every(), fault::delay_request(150ms));
+    auto first = servers[0].connect_admin();
+    for (const bool fenced : {false, true}) {
+        const std::string key = fenced ? "fenced" : "plain";
+        first.set(key, "old");
+        quorum<hiredis_connection> masters{{near[0], near[1], far[2].url_unix()}, {.patience = 100ms}};
+        redlock lock{masters, key, {.fenced = fenced}};
+        std::error_code ec;
+        EXPECT_TRUE(lock.try_lock_for(20s, ec)) << lock.last_error();
+    }
+}
+
 TEST_F(RedlockRegions, who_waits_no_more_keeps_nobody_out) {
     quorum<hiredis_connection> masters{near};
     redlock held{masters, "k"};

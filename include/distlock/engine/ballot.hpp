@@ -242,10 +242,11 @@ private:
     }
 
     /// A waiter with an obstacle hears out a round that it has lost: only then does it know whether the obstacle still keeps it from a quorum.
+    bool hears_out() const noexcept {
+        return is_blocked_ && protocol::redlock::grants(*command_) && votes_.count(vote::state::yes) < votes_.needed();
+    }
     bool is_decided(std::size_t open) const noexcept {
-        const bool hears_out =
-            is_blocked_ && protocol::redlock::grants(*command_) && votes_.count(vote::state::yes) < votes_.needed();
-        return hears_out ? open == 0 : votes_.is_decided(*command_, open);
+        return hears_out() ? open == 0 : votes_.is_decided(*command_, open);
     }
 
     /// Returns how many masters may still answer in time.
@@ -264,7 +265,9 @@ private:
         const bool is_answered = answers >= votes_.needed() && !protocol::redlock::keeps(*command_);
         const auto longest = is_answered ? begun_ + lease_clock::duration{of_quorum_->usual()} : time_point::max();
         if (one.is_asked()) {
-            return std::min(longest, one.answers_by());
+            // Giving up early helps no rival if an old key is in the way, or if we have a quorum of votes already.
+            const bool is_needed = hears_out() || command_->is(protocol::redlock::confirm_script);
+            return is_needed ? one.answers_by() : std::min(longest, one.answers_by());
         }
         if (is_answered && one.waited_for() >= patience_) { // it is probably down
             return {};
@@ -334,9 +337,8 @@ private:
             of_quorum_->missed(begun_ + took);
             // Masters that stay slow would never answer a round in time.
             const auto since = std::min(std::exchange(missed_since_, begun_), begun_);
-            const auto slow = std::ranges::count_if(masters_, [since](auto& each) { return each.is_only_slow(since); });
-            if (std::cmp_greater_equal(slow, votes_.needed() - answers)) {
-                of_quorum_->answered(begun_ + took);
+            if (answers + slow_masters(since) >= votes_.needed()) {
+                of_quorum_->prolong(begun_ + took);
             }
         }
         const bool fails_to_take_it = yes < votes_.needed() && protocol::redlock::grants(*command_);
@@ -344,6 +346,10 @@ private:
         is_split_ = fails_to_take_it && yes > 0 && !votes_.is_held();
         if (protocol::redlock::grants(*command_)) {
             note_obstacle();
+        }
+        // Only the slow masters can outvote an old key.
+        if (hears_out() && yes + slow_masters(obstacle_since_) >= votes_.needed()) {
+            of_quorum_->prolong(begun_ + took);
         }
         table_ = yes >= votes_.needed() ? std::string{}
                                         : votes_.table(std::min(patience_, std::chrono::floor<milliseconds>(took)),
@@ -358,13 +364,21 @@ private:
         }
     }
 
+    /// Returns how many masters have not voted, but have shown `since` then that they are there.
+    std::size_t slow_masters(time_point since) {
+        return static_cast<std::size_t>(
+            std::ranges::count_if(masters_, [since](auto& each) { return each.is_only_slow(since); }));
+    }
+
     void note_obstacle() noexcept {
         const auto found = votes_.obstacle(obstacle_, open(looked_at_));
         if (found != 0 && found != obstacle_) {
             obstacle_ = found;
             obstacle_since_ = looked_at_;
+            is_blocked_ = false;
         }
-        is_blocked_ = found != 0 && found == obstacle_ && looked_at_ - obstacle_since_ >= 2 * patience_;
+        // We stay blocked if the patience grows.
+        is_blocked_ = found != 0 && (is_blocked_ || looked_at_ - obstacle_since_ >= 2 * patience_);
     }
 
     const std::shared_ptr<quorum_patience> of_quorum_;

@@ -36,19 +36,22 @@ public:
         return now < is_longer_until_.load() ? std::max(usual_, std::min(factor * usual_, longest)) : usual_;
     }
 
+    /// Called when a quorum needs masters that are known to be slow, not gone.
+    void prolong(time_point now) noexcept { is_longer_until_ = now + memory; }
+
     /// Called after a round for which most masters were too late.
     void missed(time_point now) noexcept { were_only_late_before_ = now + longest; }
     /// Called after a round in which most masters have answered, if only an earlier command.
     void answered(time_point now) noexcept {
         if (now < were_only_late_before_.load()) {
-            is_longer_until_ = now + memory;
+            prolong(now);
         }
     }
 
     /// Called when a quorum has agreed to a command that was sent at `begun`. The longer time stays for as long as it is needed.
     void agreed(time_point begun, time_point now) noexcept {
         if (now - begun > usual_ && begun < is_longer_until_.load()) {
-            is_longer_until_ = now + memory;
+            prolong(now);
         }
     }
 
