@@ -966,6 +966,18 @@ TEST_F(ClusterBorrower, a_release_that_is_the_first_command_after_a_failover_rea
     EXPECT_TRUE(lock.settle_releases({}));
 }
 
+// It has to log in twice: to get the map, and at the new master.
+TEST_F(ClusterBorrower, a_release_that_is_the_first_command_after_a_failover_reaches_a_far_master) {
+    ASSERT_TRUE(is_served());
+    servers[0].is_silent = true;
+    master = 5;
+    for (auto& each : servers) {
+        each.delay = 300ms;
+    }
+    lock.entrust(std::array<std::string_view, 2>{"DEL", "late"}, no_deadline, ec);
+    EXPECT_TRUE(servers[5].has_heard({"DEL", "late"}));
+}
+
 TEST_F(ClusterBorrower, a_release_long_after_an_unanswered_one_reaches_the_new_master) {
     hang(1);
     lock.entrust(std::array<std::string_view, 2>{"DEL", "earlier"}, no_deadline, ec);

@@ -106,11 +106,9 @@ public:
         const auto attempt = seen_at != nullptr ? at(*seen_at).take_open_attempt() : nullptr;
         const auto begun = Clock::now();
         const auto until = patience ? std::min(deadline, begun + *patience) : deadline;
-        constexpr std::chrono::milliseconds moment{500};
-        const auto enough = std::min(until, begun + here().longest_search() + moment);
         std::error_code trouble;
         auto answer = execute(argv, until, trouble);
-        if (trouble ? !reaches_successor(argv, enough) : is_refused(answer)) {
+        if (trouble ? !reaches_successor(argv, begun, until) : is_refused(answer)) {
             // A master that fails at once costs the next release nothing, and may be back by then.
             here().keep(argv, last_slot_, attempt, seen_at,
                         trouble && (patience || Clock::now() - begun >= longest_farewell));
@@ -240,14 +238,17 @@ private:
         return release.is_error() && protocol::may_release_later(release.text(), {});
     }
     /// Called for a release without a reply: its master may have been replaced while we sent nothing. Returns true if another one has carried it out.
-    bool reaches_successor(std::span<const std::string_view> release, time_point until) {
+    /// The search for the map and the second try each have to connect first, so each has a time of its own.
+    bool reaches_successor(std::span<const std::string_view> release, time_point begun, time_point deadline) {
         const auto* const silent = last_;
+        const auto time = 2 * here().longest_search();
+        const auto until = std::min(deadline, begun + time);
         if (silent == nullptr || Clock::now() >= until ||
             here().master_of(last_slot_, until, obeyed(), reason_, refusal_) == silent) {
             return false;
         }
         std::error_code ec;
-        return !is_refused(execute(release, until, ec)) && !ec;
+        return !is_refused(execute(release, std::min(deadline, Clock::now() + time), ec)) && !ec;
     }
 
     /// Connects if necessary, which can take seconds with TLS. Once an attempt has failed, also asks for the slot map meanwhile. Returns false if
