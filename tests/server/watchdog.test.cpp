@@ -692,6 +692,34 @@ TEST_F(Watchdog, extend_reports_a_loss_while_the_locks_credentials_hang) {
     service.hangs = false;
 }
 
+// exit() does that to a global connection. If it hung there, the owner would work on without a watchdog.
+TEST_F(Watchdog, its_credentials_may_destroy_it_and_end_the_program) {
+    const auto child = [&] {
+        ::alarm(20);
+        std::optional<watchdog_type> global;
+        std::atomic<bool> is_called{false};
+        std::atomic<bool> is_unused{false};
+        const auto end_program = [&]() -> credentials {
+            is_called = true;
+            if (!eventually([&] { return is_unused.load(); })) {
+                ::_exit(1);
+            }
+            global.reset();
+            ::_exit(0);
+        };
+        global.emplace(url, hiredis_options{.credentials = end_program});
+        {
+            lock_type lock{redis, "k", {.ttl = 300ms, .watchdog = &*global}};
+            lock.lock();
+            eventually([&] { return is_called.load(); });
+        }
+        is_unused = true;
+        ::pause();
+        return 2;
+    };
+    EXPECT_EQ(in_a_fork(child), 0);
+}
+
 TEST_F(Watchdog, leaves_its_late_credentials_to_the_last_release) {
     token_service service;
     std::jthread later;

@@ -33,9 +33,9 @@ public:
     /// Waits for a call that is running, because the program may destroy what the function refers to next.
     ~credentials_call() { wait(); }
 
-    /// Waits until no call is running.
+    /// Waits until no call is running. But not for this thread's own: that may have called exit(), which destroys a global connection.
     void wait() const noexcept {
-        if (running_) {
+        if (running_ && of_this_thread != this) {
             running_->wait_until(lease_clock::time_point::max());
         }
     }
@@ -49,7 +49,10 @@ public:
         }
         if (!running_ && keeps_deadlines) {
             try {
-                running_.emplace([&what] { return call(what); });
+                running_.emplace([this, &what] {
+                    of_this_thread = this;
+                    return call(what);
+                });
             } catch (const std::system_error&) {
                 // There is no thread for it. A notice that may be late is better than a lease that is lost for sure.
             }
@@ -80,6 +83,7 @@ private:
         return made;
     }
 
+    static inline thread_local const credentials_call* of_this_thread = nullptr; // on an errand's thread
     std::optional<errand<result>> running_;
 };
 
