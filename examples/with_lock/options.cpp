@@ -145,7 +145,7 @@ command_line parse(int argc, char** argv) {
         app, "-w,--wait", chosen.wait, 0ms, 24h * 365,
         "How long to wait for the lock, or for a server that is down;\n0: do not wait. The default is to wait for "
         "ever for the lock,\nand 10 s for a server. A server that hangs may take 25 s more,\nor about a minute with "
-        "TLS");
+        "TLS. The command may still start then");
     app.add_flag_callback(
            "-n,--nonblock", [&] { chosen.wait = 0ms; }, "The same as --wait 0")
         ->excludes(wait);
