@@ -1936,6 +1936,7 @@ TEST_F(ConversationWithSentinels, asks_for_the_master_twice_a_second) {
 TEST_F(ConversationWithSentinels, silent_sentinels_cost_a_busy_connection_100_ms_in_ten_seconds) {
     master.reset();
     waiting_clock::time += 400ms;
+    open();
     for (int i = 0; i < 100; ++i) {
         waiting_clock::time += 100ms;
         EXPECT_EQ(time_taken_by([&] { open(); }), i == 0 || i == 99 ? 100ms : 0ms) << i;

@@ -125,6 +125,28 @@ TEST_F(MasterCheck, waits_that_their_callers_cut_short_do_not_use_up_that_second
     EXPECT_EQ(wait_before_attempt(500ms), 1s);
 }
 
+// Our idle connections to them may have been reset.
+TEST_F(MasterCheck, after_a_pause_sentinels_that_fail_at_once_are_asked_a_second_time) {
+    answer = {};
+    EXPECT_EQ(after(500ms), "ask and wait;ask and wait;");
+    EXPECT_EQ(after(0ms), "");
+    meanwhile = [&] { meanwhile = [&] { answer = {endpoint{.port = 1}}; }; };
+    after(500ms);
+    EXPECT_TRUE(has_moved);
+}
+
+// The network may only have stalled.
+TEST_F(MasterCheck, after_a_pause_sentinels_that_time_out_are_asked_again_for_that_second) {
+    int steps = 0;
+    const std::function<void()> time_out = [&] { // after two steps
+        answer = ++steps % 3 == 0 ? search_result{} : search_result::pending();
+        meanwhile = time_out;
+    };
+    meanwhile = time_out;
+    EXPECT_EQ(wait_before_attempt(500ms), 1s);
+    EXPECT_EQ(wait_before_attempt(500ms), 100ms);
+}
+
 TEST_F(MasterCheck, waits_that_end_with_the_failure_of_all_sentinels_add_up) {
     answer = search_result::pending();
     meanwhile = [&] { meanwhile = [&] { answer = {}; }; };

@@ -370,14 +370,12 @@ TEST_P(DistantSentinels, after_a_pause_any_command_waits_for_the_next_one_if_the
     EXPECT_EQ(who_answers(), new_master);
 }
 
-TEST_P(DistantSentinels, silent_ones_hold_up_the_first_attempt_after_a_pause_until_they_have_timed_out) {
+TEST_P(DistantSentinels, silent_ones_hold_up_the_first_attempt_after_a_pause_for_a_second) {
     connect();
     silence(true);
     waiting_clock::time += 2s;
     const auto attempt = [&] { EXPECT_EQ(who_grants(), old_master); };
-    const auto took = time_taken_by(attempt);
-    EXPECT_GE(took, 200ms);
-    EXPECT_LE(took, 400ms + round_trip);
+    EXPECT_EQ(time_taken_by(attempt), 1s);
     EXPECT_EQ(time_taken_by(attempt), 0ms);
 }
 

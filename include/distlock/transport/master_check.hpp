@@ -73,7 +73,7 @@ public:
     bool is_in_doubt() const noexcept { return Clock::now() < doubted_since_ + longest; }
 
     /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile. Returns true if we have to connect again.
-    /// After a pause, waits until one has answered or all have failed: the old master would grant a lock to a second owner, take a release that
+    /// After a pause, waits until one has answered or there is no hope: the old master would grant a lock to a second owner, take a release that
     /// the new one never hears of, and deny a valid lease. Silent sentinels get one second of such waits in ten, not counting the waits
     /// that `until` has ended.
     bool finds_another(lock& guard, time_point until) {
@@ -119,6 +119,16 @@ private:
             next_chance_ = now + seldom;
         }
         doubted_since_ = now;
+        failed_at_ = time_point::max();
+    }
+
+    /// Called when a check has found no master. The first failure after a pause may only show that our idle connections have died, and a time-out
+    /// may only be a stall. Returns true if it was neither.
+    bool is_hopeless(time_point begun_at) noexcept {
+        const auto now = Clock::now();
+        const bool is_first = begun_at < failed_at_;
+        failed_at_ = std::min(failed_at_, now);
+        return !is_first && now - begun_at < longest;
     }
 
     /// Begins a check or continues it. If the answer has not come by `until`, later callers look for it without waiting.
@@ -160,7 +170,7 @@ private:
             return false;
         }
         check_at_ = begun_at + interval;
-        if (begun_at >= doubted_since_) { // it began after the pause
+        if (begun_at >= doubted_since_ && (found.master || is_hopeless(begun_at))) { // it began after the pause
             doubted_since_ = time_point::min();
         }
         asks_others_ = false;
@@ -195,6 +205,7 @@ private:
     time_point begun_at_{};
     time_point used_at_{};                         // when the connection was last used
     time_point doubted_since_ = time_point::min(); // the end of a pause, until a sentinel has answered
+    time_point failed_at_{};                       // the first check since then that has failed
     time_point no_waiting_until_{};                // so that silent sentinels seldom hold up a command
     lease_clock::duration waited_in_vain_{};       // since their last answer
     time_point next_chance_{};                     // when that is forgotten
