@@ -61,6 +61,24 @@ TEST_F(SharedConnection, locks_that_end_together_wait_together_for_a_server_that
     }
 }
 
+// For the thread sanitizer: a thread that is woken with its failure must not look at the connection while the next one fails.
+TEST_F(SharedConnection, threads_fail_together_while_the_server_is_down) {
+    redis_server gone;
+    hiredis_connection redis{gone.url_unix()};
+    gone.stop();
+    std::vector<std::jthread> threads;
+    for (int i = 0; i < 8; ++i) {
+        threads.emplace_back([&redis, i] {
+            lock_type lock{redis, std::to_string(i)};
+            std::error_code ec;
+            for (int tries = 0; tries < 60; ++tries) {
+                EXPECT_FALSE(lock.try_lock(ec));
+                EXPECT_EQ(ec, errc::unreachable);
+            }
+        });
+    }
+}
+
 TEST_F(SharedConnection, a_wait_that_ends_while_writes_are_paused_does_not_crash_the_server) {
     redis_server pausing;
     auto control = pausing.connect_admin();
