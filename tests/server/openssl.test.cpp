@@ -162,6 +162,21 @@ TEST_F(OpenSsl, AWaitEndsIfOneSideKeepsRejectingTheOthersCertificate) {
     expect_refusal(strict, with_tls({.certificate_file = stranger.issue("IP:127.0.0.1")}), "alert");
 }
 
+TEST_F(OpenSsl, AWaitForARedlockEndsIfMostHandshakesKeepBeingRejected) {
+    authority stranger;
+    const redis_server strict{trusted().server(trusted().issue("IP:127.0.0.1"), true)};
+    hiredis_connection rejected{strict.url_tcp(), with_tls()};
+    hiredis_connection also_rejected{server().url_tcp(), exactly({.ca_file = stranger.ca_file()})};
+    const redis_server third{trusted().server()};
+    hiredis_connection accepted{third.url_tcp(), with_tls()};
+    quorum<hiredis_connection> masters{{rejected, also_rejected, accepted}};
+    redlock lock{masters, "k"};
+    std::error_code ec;
+    EXPECT_FALSE(lock.try_lock_for(20s, ec));
+    EXPECT_EQ(ec, errc::refused);
+    EXPECT_NE(lock.last_error().find("certificate required"), std::string::npos) << lock.last_error();
+}
+
 TEST_F(OpenSsl, OlderServers) {
     auto options = trusted().server();
     options.args.insert(options.args.end(), {"--tls-protocols", "TLSv1.2"});

@@ -994,7 +994,7 @@ TEST_F(Conversation, rejected_handshakes_are_a_refusal_after_a_second_unless_it_
     const auto is_refused_after = [&](lease_clock::duration pause) {
         waiting_clock::time += pause;
         const auto asked = ask({"PING"});
-        return wait(asked) && asked->answer == reply::error("refused");
+        return wait(asked) && asked->answer == reply::error("rejected again and again: refused");
     };
     const auto source = std::make_shared<fake_source>(there);
     with = std::make_unique<talk>(session{{}, {.tls = source}, source});
