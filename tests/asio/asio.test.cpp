@@ -1685,7 +1685,13 @@ TEST(asio_context, RepeatsAReleaseAtTheNextMasterForAsLongAsAnExtendedLeaseLasts
     ASSERT_TRUE(run_until([&] {
         return !watches.connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"}).is_error();
     }));
-    EXPECT_TRUE(run_until([&] { return replica.connect_admin().pttl("k") == -2; }));
+    EXPECT_TRUE(run_until([&] {
+        try {
+            return replica.connect_admin().pttl("k") == -2;
+        } catch (const std::exception&) { // the sentinel closes all clients of the replica that it promotes
+            return false;
+        }
+    }));
 }
 
 TEST(asio_context, AContextThatEndsAfterItsClusterMasterWasReplacedLeavesNoKeyAtTheNextOne) {
