@@ -127,26 +127,17 @@ public:
     /// thread does not own the lock.
     void unlock() noexcept {
         base::note_unlock();
-        if (!may_let_go()) {
-            return;
+        if (may_let_go()) {
+            let_go();
         }
-        if (undisturbed([this] { return may_stay(); })) {
-            ++passes_; // first, because after pass_on() it belongs to the next thread
-            if (turn_.pass_on()) {
-                return;
-            }
-        }
-        left_at_ = Clock::now();
-        undisturbed([this] { lock_.unlock(); });
-        turn_.end();
     }
 
     /// Releases the lock on the server even if other threads wait, waits for the answer and returns it, as Lock::release() does.
-    /// The caller does not own the lock afterwards, whatever the answer is. After `unknown` the key is freed by the next thread
-    /// that locks, or by the ttl. Fails with std::errc::operation_not_permitted if the calling thread does not own the lock.
+    /// The caller does not own the lock afterwards, whatever the answer is. If the last release or unlock() has failed, any thread may call this
+    /// to repeat it, unless another one is locking by now: that one repeats it. Otherwise it fails with errc::not_held in a thread that does not own the lock.
     release_outcome release() {
-        if (!may_let_go()) {
-            throw std::system_error{not_ours(), "release " + detail::in_quotes(key()) + complaint_about_thread};
+        if (!may_release()) {
+            throw std::system_error{errc::not_held, "release " + detail::in_quotes(key()) + complaint_about_thread};
         }
         const detail::scope_exit after{[this] { turn_.end(); }};
         left_at_ = Clock::now();
@@ -154,8 +145,8 @@ public:
     }
     /// The same with an error code.
     release_outcome release(std::error_code& ec) {
-        if (!may_let_go()) {
-            ec = not_ours();
+        if (!may_release()) {
+            ec = errc::not_held;
             return release_outcome::unknown;
         }
         const detail::scope_exit after{[this] { turn_.end(); }};
@@ -163,17 +154,17 @@ public:
         return undisturbed([&] { return outcome_of(lock_.release(ec)); });
     }
 
-    /// As Lock::extend(), for the ttl in its options. Fails with std::errc::operation_not_permitted if the calling thread does not own the lock.
+    /// As Lock::extend(), for the ttl in its options. Fails with errc::not_held if the calling thread does not own the lock.
     bool extend() {
         if (!turn_.is_mine()) {
-            throw std::system_error{not_ours(), "extend " + detail::in_quotes(key()) + complaint_about_thread};
+            throw std::system_error{errc::not_held, "extend " + detail::in_quotes(key()) + complaint_about_thread};
         }
         return lock_.extend();
     }
     /// The same with an error code.
     bool extend(std::error_code& ec) {
         if (!turn_.is_mine()) {
-            ec = not_ours();
+            ec = errc::not_held;
             return false;
         }
         return lock_.extend(ec);
@@ -207,6 +198,32 @@ private:
         return step();
     }
     bool may_let_go() const noexcept { return turn_.is_mine() && !is_changing_hands_; }
+    void let_go() noexcept {
+        if (undisturbed([this] { return may_stay(); })) {
+            ++passes_; // first, because after pass_on() it belongs to the next thread
+            if (turn_.pass_on()) {
+                return;
+            }
+        }
+        left_at_ = Clock::now();
+        undisturbed([this] { lock_.unlock(); });
+        turn_.end();
+    }
+    /// True for the owner. Another thread gets the turn if that is free, so that Lock::release() can repeat what has failed.
+    bool may_release() {
+        if constexpr (requires { lock_.last_release(); }) {
+            if (!turn_.is_mine() && turn_.take(detail::wait_limit::once(), {})) {
+                const bool is_being_passed_on = undisturbed([this] {
+                    lock_.last_release(); // an unlock() that has worked is over then
+                    return lock_.owns_lock();
+                });
+                if (is_being_passed_on) {
+                    let_go(); // not turn_.end(): the next thread may have found the turn taken, and left
+                }
+            }
+        }
+        return may_let_go();
+    }
 
     /// A recursive_lock returns an optional.
     static release_outcome outcome_of(std::optional<release_outcome> its) noexcept {
@@ -214,7 +231,6 @@ private:
     }
     static constexpr auto complaint_about_thread =
         ": this thread does not own the lock, or is just taking or leaving it";
-    static std::error_code not_ours() noexcept { return std::make_error_code(std::errc::operation_not_permitted); }
 
     bool acquire(const detail::wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why) {
         ec.clear();

@@ -108,7 +108,7 @@ public:
     }
 
     /// Unlocks one level. The last one releases the lock, waits for the answer and returns it, as Lock::release()
-    /// does. After `unknown` you may call it again, except over a process_lock, which has gone to the next thread. Further levels return nothing.
+    /// does. After `unknown` you may call it again. Further levels return nothing.
     std::optional<release_outcome> release() { return may_release() ? std::optional{lock_.release()} : std::nullopt; }
     /// The same with an error code.
     std::optional<release_outcome> release(std::error_code& ec) {

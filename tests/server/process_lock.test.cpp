@@ -66,6 +66,28 @@ TEST_F(ProcessLockServer, excludes_the_threads_of_other_processes_and_gives_them
     EXPECT_EQ(counter, 2 * threads * rounds);
 }
 
+TEST_F(ProcessLockServer, a_release_that_has_failed_can_be_repeated_by_any_thread) {
+    member here{server(), "k", {.ttl = 1h}};
+    std::error_code ec;
+    here.shared.lock();
+    ask({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    here.shared.unlock();
+    here.shared.release(ec);
+    EXPECT_TRUE(ec && ec != std::errc::operation_not_permitted) << ec.message();
+    ask({"CONFIG", "SET", "min-replicas-to-write", "0"});
+    std::jthread{[&] { EXPECT_EQ(here.shared.release(ec), release_outcome::released); }}.join();
+    EXPECT_FALSE(ec) << ec.message();
+    EXPECT_EQ(number({"EXISTS", "k"}), 0);
+    here.shared.release(ec);
+    EXPECT_EQ(ec, errc::not_held);
+    EXPECT_TRUE(here.shared.try_lock()) << "no release has kept the turn";
+    here.shared.release();
+    here.shared.lock();
+    here.shared.unlock();
+    here.shared.release(ec);
+    EXPECT_EQ(ec, errc::not_held) << "unlock() has worked, so there is nothing to repeat";
+}
+
 // A guard unlocks between `return ::open(...)` and the caller's look at errno.
 TEST_F(ProcessLockServer, unlocking_and_destroying_a_lock_leave_errno_alone) {
     hiredis_connection redis{server().url_unix()};

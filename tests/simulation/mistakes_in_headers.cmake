@@ -96,8 +96,10 @@ mistake(passed_on_in_two_steps process_lock engine/turn.hpp
 @TEXT@")
 mistake(called_and_gone process_lock engine/turn.hpp "if (line.called == &me) {"
         "if (line.called == &me && !PLANTED(called_and_gone)) {")
-mistake(anybody_may_release process_lock process_lock.hpp "if (!may_let_go()) {\n            ec = not_ours();\n            return release"
-        "if (!may_let_go() && !PLANTED(anybody_may_release)) {\n            ec = not_ours();\n            return release")
+mistake(anybody_may_release process_lock process_lock.hpp "if (!may_release()) {\n            ec = errc::not_held;"
+        "if (!may_release() && !PLANTED(anybody_may_release)) {\n            ec = errc::not_held;")
+mistake(passed_on_to_nobody process_lock process_lock.hpp "let_go(); // not turn_.end()"
+        "if (PLANTED(passed_on_to_nobody)) { turn_.end(); } else { let_go(); } //")
 
 # What the coroutines of an Asio program share.
 mistake(nobody_asks_next event_loop asio/waiting_room.hpp "        if (others.empty()) {\n            lines_"

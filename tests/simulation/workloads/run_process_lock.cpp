@@ -201,8 +201,10 @@ private:
             if (done || ec != std::errc::operation_not_permitted) {
                 me_.where().violated(me.name() + " extended what it does not own");
             }
+            // It may repeat a release that has failed, but not while another thread holds the lock.
+            const std::string held{me_.held_token()};
             call(one, [&] { return shared_.release(ec); });
-            if (ec != std::errc::operation_not_permitted) {
+            if (ec != errc::not_held && !held.empty() && held == me_.held_token()) {
                 me_.where().violated(me.name() + " released what it does not own");
             }
         }
