@@ -209,8 +209,11 @@ private:
     }
 
     void ask(client& who, bool waits) {
+        // As in queue.hpp: a reader or permit that has waited behind other threads says for how long, under a token that has no place.
+        const bool tells_age = !waits && who.limit > 1 && who.asked == 0;
+        who.since -= tells_age ? pick({0, 300'000, 3'000'000}) : 0;
         const auto waited = now_ - who.since;
-        const auto without_place = who.limit == line_model::readers ? -1 - waited : -1;
+        const auto without_place = tells_age ? -1 - waited : -1;
         line_model::question q{who.token,       pick({30, 400, 4000}), who.limit, waits ? waited : without_place,
                                pick({50, 350}), who.locks.size() > 1};
         const bool fenced = one_in(3);
