@@ -195,7 +195,8 @@ command_line parse(int argc, char** argv) {
     if (url->empty() && std::getenv("DISTLOCK_URL") != nullptr) { // NOLINT(concurrency-mt-unsafe): there is one thread
         return refuse("DISTLOCK_URL is empty: set it to the server's URL");
     }
-    if (chosen.url.starts_with("redis+") || chosen.url.starts_with("rediss+")) { // as a distlock::server takes them
+    const auto scheme = chosen.url.substr(0, chosen.url.find("://"));
+    if (scheme.ends_with("+sentinel") || scheme.ends_with("+cluster")) { // as a distlock::server takes them
         return refuse("Sentinel and Redis Cluster are not supported: name one server, as in redis://host:port");
     }
     // NOLINTNEXTLINE(concurrency-mt-unsafe): as above

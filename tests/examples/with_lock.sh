@@ -1009,6 +1009,8 @@ FLAGS
     expect_part 'message about an empty variable' "$err" 'DISTLOCK_URL is empty'
     run "$with_lock" --url redis+sentinel://127.0.0.1:99999/mymaster job -- true
     expect_part 'message about sentinels' "$err" 'Sentinel and Redis Cluster are not supported'
+    run "$with_lock" --url redis+unix:///no/such/socket job -- true
+    expect_part 'message about another scheme' "$err" 'does not begin with redis://, rediss:// or unix://'
     run "$with_lock" job echo a b
     expect_part 'message about a command without --' "$err" 'not expected: echo a b. The command comes after KEY and --'
     run "$with_lock" --min-hold 1h job -- true
