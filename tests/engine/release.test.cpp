@@ -90,6 +90,20 @@ TEST_F(Release, case_06_unknown_may_be_repeated_and_a_missing_key_is_then_done) 
     EXPECT_EQ(ec, std::errc::operation_not_permitted);
 }
 
+// A program that ends takes errc::not_held for "nothing is left".
+TEST_F(Release, is_repeated_even_if_an_attempt_has_failed_since) {
+    for (int i = 0; i < 3; ++i) {
+        redis.expect(del(same_as(token))).fails(errc::unreachable).after(1s);
+    }
+    EXPECT_EQ(lock.release(ec), release_outcome::unknown);
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(lock.release(ec), release_outcome::unknown);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    redis.expect(del(same_as(token))).answers(yes());
+    lock.release(ec);
+    EXPECT_EQ(ec, errc::not_held);
+}
+
 TEST_F(Release, a_lost_reply_is_asked_for_again_on_a_fresh_stream) {
     redis.expect(del(same_as(token))).fails(errc::unknown_outcome);
     redis.expect(del(same_as(token))).answers(gone());

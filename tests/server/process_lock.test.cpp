@@ -88,6 +88,25 @@ TEST_F(ProcessLockServer, a_release_that_has_failed_can_be_repeated_by_any_threa
     EXPECT_EQ(ec, errc::not_held) << "unlock() has worked, so there is nothing to repeat";
 }
 
+TEST_F(ProcessLockServer, release_reports_an_outage_for_as_long_as_a_key_may_be_left_whatever_has_failed_since) {
+    member here{server(), "k", {.ttl = 1h}};
+    std::error_code ec;
+    here.shared.lock();
+    ask({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    here.shared.unlock();
+    for (int i = 0; i < 3; ++i) {
+        EXPECT_FALSE(here.shared.try_lock(ec));
+    }
+    here.shared.release(ec);
+    EXPECT_EQ(ec, errc::refused);
+    here.lock.release(ec);
+    EXPECT_EQ(ec, errc::refused);
+    ask({"CONFIG", "SET", "min-replicas-to-write", "0"});
+    here.shared.release(ec);
+    EXPECT_EQ(ec, errc::not_held);
+    EXPECT_EQ(number({"EXISTS", "k"}), 0);
+}
+
 // A guard unlocks between `return ::open(...)` and the caller's look at errno.
 TEST_F(ProcessLockServer, unlocking_and_destroying_a_lock_leave_errno_alone) {
     hiredis_connection redis{server().url_unix()};
