@@ -1732,6 +1732,36 @@ TEST(asio_context, AContextThatEndsAfterItsClusterMasterWasReplacedLeavesNoKeyAt
     EXPECT_TRUE(test::eventually([&] { return keys() < 3; }));
 }
 
+TEST_F(asio_test, AReleaseAfterACancelledAttemptFailsUntilItsUndoIsThrough) {
+    test::fault_proxy proxy{server()};
+    asio_pool over_proxy{io, proxy.url_unix()};
+    asio_lock lock{over_proxy, "k", {.ttl = 1h}};
+    run([&]() -> task {
+        co_await lock.async_lock();
+        co_await lock.async_release();
+    });
+    proxy.on(test::at_command::nth(1), test::fault::lose_reply(test::fault::then::silence));
+    run([&]() -> task {
+        const auto is_taken = [&] {
+            const bool is = has("k");
+            if (is) {
+                ask({"CONFIG", "SET", "min-replicas-to-write", "1"});
+            }
+            return is;
+        };
+        co_await (lock.async_lock() || until(is_taken));
+        detail::net_error ec;
+        const auto has_failed = [&] { return ec && std::error_code{ec} != errc::not_held; };
+        co_await lock.async_release(asio::redirect_error(asio::use_awaitable, ec));
+        EXPECT_TRUE(has_failed()) << ec.message();
+        ask({"CONFIG", "SET", "min-replicas-to-write", "0"});
+        while (has_failed()) {
+            co_await lock.async_release(asio::redirect_error(asio::use_awaitable, ec));
+        }
+        EXPECT_FALSE(has("k"));
+    });
+}
+
 TEST_F(asio_test, AMultiLockWhoseSlotIsBeingMovedHoldsUpNoPlainLock) {
     const test::cluster whole;
     const auto slot =
