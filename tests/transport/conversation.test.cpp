@@ -491,6 +491,14 @@ TEST_F(Conversation, repeats_a_refused_release_at_once_when_it_is_destroyed) {
     EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "a"}), 2);
 }
 
+TEST_F(Conversation, also_repeats_one_that_was_refused_because_the_server_could_not_save) {
+    open();
+    there.answer = [](const argv&) { return "-MISCONF Errors writing to the AOF file\r\n"; };
+    ask_to_release();
+    with.reset();
+    EXPECT_EQ(std::ranges::count(there.heard, argv{"DEL", "a"}), 2);
+}
+
 TEST_F(Conversation, gives_every_refused_release_a_last_try_however_many_there_are) {
     open();
     there.answer = [](const argv&) { return "-NOREPLICAS not now\r\n"; };

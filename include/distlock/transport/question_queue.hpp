@@ -88,6 +88,8 @@ public:
 
     /// True if some releases were carried out that a next master may not know.
     bool has_kept() const noexcept { return !kept_.empty(); }
+    /// True if a release waits to be repeated because the server has refused it.
+    bool has_refused() const noexcept { return !refused_.empty(); }
     /// True if there is a release in any state.
     bool has_releases() const noexcept {
         const auto has_one = [](const question_type* each) {
