@@ -297,6 +297,45 @@ TEST_F(Releaser, a_debt_is_not_entrusted_again_when_the_caller_gives_up) {
     EXPECT_FALSE(its.releaser.owing());
 }
 
+/// Has left the releases of "t" and then "u" to its connection.
+struct releaser_that_gave_up : releaser_over<trusted_pipeline> {
+    explicit releaser_that_gave_up(lease_clock::time_point until) {
+        releaser.abandon(until);
+        releaser.entrust_debts(until);
+        std::string attempt = "u";
+        releaser.make_room();
+        releaser.owe(attempt, until);
+        releaser.entrust_debts(until);
+    }
+};
+
+// A release that finds another token writes nothing, so it gets through where the one that matters is refused.
+TEST_F(Releaser, confirms_every_debt_that_it_has_left_to_the_connection_however_old) {
+    releaser_that_gave_up its{later};
+    manual_clock::advance(1h);
+    const auto soon = manual_clock::now() + 1s;
+    its.redis.expect(del("u")).answers(taken());
+    its.redis.expect(del("t")).answers(reply::error("NOREPLICAS Not enough good replicas to write."));
+    EXPECT_EQ(its.releaser.confirm_debts(soon, text), errc::refused);
+    its.redis.expect(del("t")).fails(errc::unreachable);
+    EXPECT_EQ(its.releaser.confirm_debts(soon, text), errc::unknown_outcome);
+    its.redis.expect(del("t")).answers(yes());
+    EXPECT_FALSE(its.releaser.confirm_debts(soon, text));
+    EXPECT_FALSE(its.releaser.confirm_debts(soon, text));
+}
+
+TEST_F(Releaser, forgets_those_debts_after_a_grant_or_once_they_have_expired_on_a_server_that_answers) {
+    releaser_that_gave_up granted{later};
+    granted.releaser.key_was_free();
+    EXPECT_FALSE(granted.releaser.has_sent("u"));
+    releaser_that_gave_up busy{later};
+    busy.releaser.forget_expired();
+    EXPECT_TRUE(busy.releaser.has_sent("u"));
+    manual_clock::advance(10s);
+    busy.releaser.forget_expired();
+    EXPECT_FALSE(busy.releaser.has_sent("u"));
+}
+
 /// As a cluster, whose execute() finds the next master if the old one is gone.
 struct waiting_for_releases : scripted_pipeline {
     static constexpr bool is_our_cluster = true;
