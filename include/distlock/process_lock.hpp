@@ -134,7 +134,7 @@ public:
 
     /// Releases the lock on the server even if other threads wait, waits for the answer and returns it, as Lock::release() does.
     /// The caller does not own the lock afterwards, whatever the answer is. If the last release or unlock() has failed, any thread may call this
-    /// to repeat it, unless another one is locking by now: that one repeats it. Otherwise it fails with errc::not_held in a thread that does not own the lock.
+    /// to repeat it, unless another one is locking or releasing by now: that one repeats it. Otherwise it fails with errc::not_held in a thread that does not own the lock.
     release_outcome release() {
         if (!may_release()) {
             throw std::system_error{errc::not_held, "release " + detail::in_quotes(key()) + complaint_about_thread};
