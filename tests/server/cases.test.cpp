@@ -572,7 +572,10 @@ TEST_F(Cases, case_70_body_is_not_entered_without_the_lock) {
     lock_type waiter{conn, "k"};
     EXPECT_TRUE(eventually([&] {
         try {
-            return !std::unique_lock{waiter, 30ms}.owns_lock();
+            if (const std::unique_lock guard{waiter, 30ms}) {
+                ADD_FAILURE() << "inside";
+            }
+            return true;
         } catch (const std::system_error& error) { // on a busy machine the last reply may come too late
             EXPECT_EQ(error.code(), errc::unknown_outcome);
             return false;
