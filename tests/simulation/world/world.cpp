@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: MIT
 #include "simulation/world/world.hpp"
 
+#include "distlock/detail/per_thread.hpp"
+
 #include <algorithm>
 #include <cstdio>
 #include <utility>
@@ -150,7 +152,10 @@ void client::run() {
     running_ = true;
     waiting_ = false;
     auto* const before = std::exchange(current_, this);
+    auto& order = detail::per_thread_if_made<detail::lock_order>();
+    auto* const order_before = std::exchange(order, &lock_order_);
     fiber_.resume();
+    order = order_before;
     current_ = before;
     running_ = false;
 }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/engine/lock_order.hpp"
 #include "simulation/world/chance.hpp"
 #include "simulation/world/fiber.hpp"
 #include "simulation/world/parameters.hpp"
@@ -195,6 +196,8 @@ private:
     std::int64_t paused_until_ = 0;
     std::int64_t paused_for_ = 0;
     bool is_paused_ = false; // for longer than a moment
+    // The library keeps this for each thread. The real thread's would make a run depend on the seeds before it.
+    detail::lock_order lock_order_;
     fiber fiber_;
     static thread_local client* current_;
 
