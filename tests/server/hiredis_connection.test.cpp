@@ -113,6 +113,7 @@ TEST_F(HiredisConnection, BadOptionsAreRefusedAtOnce) {
     refused(good, {.command_timeout = std::chrono::milliseconds::max()});
     refused(good, {.connect_timeout = 24h + 1ms});
     refused(good, {.database = -1});
+    refused(good, {.largest_reply = 0});
     refused("rediss://:secret@127.0.0.1:1", {});
     refused("http://:secret@127.0.0.1:1", {});
     refused("redis://:secret@127.0.0.1:port", {});
