@@ -202,9 +202,10 @@ private:
                 me_.where().violated(me.name() + " extended what it does not own");
             }
             // It may repeat a release that has failed, but not while another thread holds the lock.
-            const std::string held{me_.held_token()};
+            const auto token = [&] { return me_.held_token ? me_.held_token() : ""; }; // not set once it is killed
+            const std::string held{token()};
             call(one, [&] { return shared_.release(ec); });
-            if (ec != errc::not_held && !held.empty() && held == me_.held_token()) {
+            if (ec != errc::not_held && !held.empty() && held == token()) {
                 me_.where().violated(me.name() + " released what it does not own");
             }
         }
