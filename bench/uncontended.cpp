@@ -57,7 +57,7 @@ public:
     /// Sends the commands of a redis_lock instead. If it does not wait for the release, the next call reads that reply.
     void cycle_of_a_lock(bool waits) {
         call({"SET", key, token, "NX", "PX", "30000"});
-        const auto& release = protocol::queued::hand_over_script;
+        const auto& release = protocol::hand_over_script;
         send({waits ? "EVALSHA" : "EVAL", waits ? release.sha1 : release.text, "1", key, token,
               "bench:raw:distlock.waiting{bench:raw}", "bench:raw:distlock.asked{bench:raw}"});
         if (waits && receive()->integer != 1) {

@@ -271,8 +271,7 @@ TEST_F(Scenarios, LateReleaseDoesNotTouchTheNextHold) {
 }
 
 TEST_F(Scenarios, LostReplyToAReleaseIsAskedAgain) {
-    ask({"SCRIPT", "LOAD",
-         std::string{protocol::queued::hand_over_script.text}}); // or the lost reply is that it is unknown
+    ask({"SCRIPT", "LOAD", std::string{protocol::hand_over_script.text}}); // or the lost reply is that it is unknown
     for (const auto& what : {fault::lose_reply(), fault::lose_request()}) {
         fault_proxy proxy{server()};
         hiredis_connection conn{proxy.url_unix()};

@@ -246,8 +246,8 @@ TEST_F(ReadWriteLock, a_waiter_that_is_not_given_the_lock_is_not_told_to_ask_at_
             ask({"LPOP", bell});
             return ask({"EXEC"}).elements().at(1).text();
         };
-    EXPECT_EQ(pause_after({"EVAL", std::string{protocol::queued::hand_over_script.text}, "1", "k",
-                           "a writer that gives up", "k:distlock.waiting{k}", "k:distlock.asked{k}"}),
+    EXPECT_EQ(pause_after({"EVAL", std::string{protocol::hand_over_script.text}, "1", "k", "a writer that gives up",
+                           "k:distlock.waiting{k}", "k:distlock.asked{k}"}),
               "1");
     EXPECT_EQ(pause_after({"EVAL", std::string{protocol::line_script.text}, "1", "k", "release",
                            std::string{reader.token()}, "60000", "k:distlock.waiting{k}", "k:distlock.asked{k}"}),

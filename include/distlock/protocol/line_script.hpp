@@ -5,7 +5,7 @@
 #include "distlock/protocol/lua.hpp"
 #include "distlock/protocol/not_ours.hpp"
 
-/// The Lua script that keeps a lock and its waiting line on the server. queued.hpp describes the keys, and has the release of an exclusive lock.
+/// The Lua script that keeps a lock and its waiting line on the server. queued.hpp describes the keys.
 namespace distlock::protocol {
 
 // KEYS     for each lock, sorted by name: the lock; for ask, its "waiting" and "asked" keys; if it is fenced, its fencing counter

@@ -29,7 +29,7 @@ namespace distlock::detail {
 
 /// Releases that a cluster has refused or not answered, and that no thread waits for. Each is sent to its slot's master until one carries it out.
 /// When a master is replaced, its recent releases are sent again in the same way. For one thread at a time, except for empty() and
-/// is_catching_up().
+/// is_catching_up(). (This is one long class because a release moves between its lists with every answer, and with every change of master.)
 template <threading_clock Clock>
 class cluster_releases {
 public:

@@ -347,7 +347,7 @@ TEST_F(Line, notices_planted_mistakes) {
                      "return"},
          }) {
         std::string line{protocol::line_script.text};
-        std::string hand_over{protocol::queued::hand_over_script.text};
+        std::string hand_over{protocol::hand_over_script.text};
         auto& script = line.find(text) != line.npos ? line : hand_over;
         script = changed(script, text, replacement);
         std::uint64_t seed = 1;

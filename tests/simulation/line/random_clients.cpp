@@ -287,7 +287,7 @@ private:
             const protocol::queued its{name, {}};
             protocol::command out;
             its.release(out, name, who.token, std::chrono::milliseconds{min_hold});
-            if (out.is(protocol::queued::hand_over_script)) {
+            if (out.is(protocol::hand_over_script)) {
                 out.replace_script(hand_over_);
             }
             out.send_whole_text();

@@ -32,6 +32,6 @@ struct line_server {
 /// Returns what went wrong, with the last steps before it, or an empty string.
 std::string run_random_clients(std::uint64_t seed, const line_server& server,
                                std::string_view line = protocol::line_script.text,
-                               std::string_view hand_over = protocol::queued::hand_over_script.text);
+                               std::string_view hand_over = protocol::hand_over_script.text);
 
 } // namespace distlock::simulation
