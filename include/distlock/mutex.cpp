@@ -156,12 +156,11 @@ public:
     bool release() override {
         auto& its = here_.get();
         const std::lock_guard at_last{its.shared, std::adopt_lock};
-        if (!its.shared.owns_lock()) {
-            return false;
-        }
-        const auto give_up_at = std::min(its.lock->valid_until(), lease_clock::now() + std::chrono::seconds{5});
+        const bool is_owner = its.shared.owns_lock();
+        const auto give_up_at = std::min(is_owner ? its.lock->valid_until() : lease_clock::time_point::max(),
+                                         lease_clock::now() + std::chrono::seconds{5});
         std::error_code ec;
-        const auto insist = [&](auto call) { // the caller cannot try again, because it owns nothing afterwards
+        const auto insist = [&](auto call) { // the result does not tell the caller whether to try again
             auto result = call();
             while (ec && ec != errc::not_held && lease_clock::now() < give_up_at) {
                 lease_clock::sleep_until(lease_clock::now() + std::chrono::milliseconds{100});
@@ -169,6 +168,10 @@ public:
             }
             return result;
         };
+        if (!is_owner) { // an unlock(), or a lock() that has failed, may have left the key taken
+            insist([&] { return its.shared.release(ec); });
+            return false;
+        }
         // A release that has to be repeated cannot tell whether its first try has deleted the key, or the server has lost it. So ask first.
         const bool was_ours = insist([&] {
             const auto answer = its.lock->eval_if_held("return 1", {}, {}, ec);

@@ -186,6 +186,7 @@ public:
     /// The same, but waits for the server's answers: two round trips. Returns true if it confirms that we had the mutex until now and that it is
     /// free. Returns false if the lease was lost, if it has tried in vain for 5 to 8 s (up to 20 s if a cluster or a server with TLS hangs), or if
     /// this thread has not locked the mutex. A loss that this call finds is not reported to on_loss.
+    /// If no thread has the mutex or waits for it, but an unlock() or a failed lock() may have left its key taken, this tries as long to free that.
     bool release() noexcept { return distlock_release(made_) != 0; }
 
     /// Returns true if this thread owns the mutex and its lease is valid. No I/O.

@@ -238,6 +238,22 @@ TEST(MutexRelease, tries_again_while_the_server_refuses) {
     EXPECT_TRUE(orders.release());
 }
 
+TEST(MutexRelease, waits_for_an_unlock_that_has_not_got_through) {
+    const redis_server there;
+    server redis{there.url_unix()};
+    mutex orders{redis, "orders"};
+    orders.lock();
+    auto asked = there.connect_admin();
+    asked.command({"CONFIG", "SET", "min-replicas-to-write", "1"});
+    orders.unlock();
+    const std::jthread mends{[&] {
+        EXPECT_TRUE(eventually([&] { return std::stoi(asked.info("total_error_replies")) > 5; }));
+        asked.command({"CONFIG", "SET", "min-replicas-to-write", "0"});
+    }};
+    EXPECT_FALSE(orders.release());
+    EXPECT_TRUE(there.connect_admin().command({"EXISTS", "orders"}).is_integer(0));
+}
+
 TEST(MutexRelease, is_false_if_the_server_has_lost_the_mutex_and_the_first_try_is_not_answered) {
     const redis_server there;
     fault_proxy proxy{there};
