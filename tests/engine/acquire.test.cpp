@@ -1004,6 +1004,23 @@ protected:
     plain_lock<trusted_pipeline> lock{redis, "k", {.ttl = 10s}};
 };
 
+TEST_F(AcquireEntrusting, a_server_that_cannot_save_is_an_outage_once_it_has_refused_our_release) {
+    const auto cannot_save = reply::error("MISCONF Redis is configured to save RDB snapshots");
+    redis.sends_at_once = true;
+    plain_lock<trusted_pipeline> leader{redis, "k", {.ttl = 10s, .give_up_after = unlimited}};
+    redis.expect(set(capture(token)));
+    leader.lock();
+    redis.expect(del(same_as(token))).answers(cannot_save);
+    leader.unlock();
+    redis.expect(set(any())).answers(cannot_save);
+    redis.expect(del(same_as(token))).answers(cannot_save).after(11s);
+    redis.expect(set(any())).answers(cannot_save); // the old key has expired by now
+    redis.expect(set(capture(token2)));
+    leader.lock(ec);
+    EXPECT_TRUE(leader.owns_lock()) << ec.message();
+    redis.expect(del(same_as(token2))).answers(yes());
+}
+
 TEST_F(AcquireEntrusting, a_call_that_is_stopped_from_the_start_still_releases_an_expired_hold) {
     redis.expect(set(capture(token)));
     lock.lock();
