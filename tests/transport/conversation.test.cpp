@@ -3,6 +3,8 @@
 
 #include "transport/fake_server.hpp"
 
+#include <distlock/protocol/line_script.hpp>
+
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -819,6 +821,26 @@ TEST_F(Conversation, waits_a_little_for_outstanding_replies_at_its_end) {
     const auto begun = waiting_clock::now();
     with.reset();
     EXPECT_EQ(waiting_clock::now() - begun, 100ms);
+}
+
+// Nobody will read the answer NOSCRIPT, if the server has forgotten the script since the first release.
+TEST_F(Conversation, at_its_end_repeats_unanswered_releases_that_went_without_their_script) {
+    open();
+    std::string heard;
+    there.answer = [&](const argv& words) {
+        heard += words[0] + ' ' + words[3] + ',';
+        return "";
+    };
+    for (const auto* const key : {"a", "b", "c"}) {
+        const auto release = std::make_shared<question<one_thread_clock>>();
+        release->write(std::array<std::string_view, 4>{"EVAL", protocol::line_script.text, "1", key}, 1s);
+        release->is_release = true;
+        release->cut_out_script(&protocol::line_script);
+        with->ask(release, in(1s));
+    }
+    EXPECT_EQ(std::exchange(heard, {}), "EVAL a,EVALSHA b,EVALSHA c,");
+    EXPECT_EQ(time_taken_by([&] { with.reset(); }), 100ms);
+    EXPECT_EQ(heard, "EVAL b,EVALSHA c,");
 }
 
 // ---- before a command is sent

@@ -86,6 +86,17 @@ public:
         }
     }
 
+    /// Sends the unanswered releases again that went by hash, the first of each script with its text. For the very end, when no reply is read any
+    /// more: the server may have forgotten a script meanwhile.
+    void repeat_those_by_hash() {
+        texts_under_way_.clear();
+        for (auto* each = asked_.first(); each != nullptr; each = each->next.get()) {
+            if (each->was_sent_by_hash) {
+                append(*each);
+            }
+        }
+    }
+
     /// True if some releases were carried out that a next master may not know.
     bool has_kept() const noexcept { return !kept_.empty(); }
     /// True if a release waits to be repeated because the server has refused it.
