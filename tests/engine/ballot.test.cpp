@@ -583,6 +583,33 @@ TEST_F(Ballot, is_blocked_once_the_same_key_has_been_in_its_way_for_twice_its_pa
     EXPECT_FALSE(is_blocked_after(0s, ok, 8));
 }
 
+TEST_F(Ballot, shares_its_obstacle_with_the_other_waiters_for_that_key_until_it_is_gone) {
+    const auto shared = waiting(patience);
+    ballot_type first{masters, shared};
+    ballot_type second{masters, shared};
+    ballot_type elsewhere{masters, shared};
+    const auto vote = [&](ballot_type& who, std::string_view key, const reply& at_b) {
+        protocol::command question;
+        protocol::redlock{key, {}}.acquire_in_turn(question, key, "token", 10s, {"name"});
+        a.answers(busy);
+        b.answers(at_b);
+        who.ask(question, manual_clock::now() + 1s, ec);
+    };
+    c.is_down = true;
+    vote(second, "k", busy);
+    vote(elsewhere, "other", busy);
+    vote(first, "k", reply::integer(-7));
+    EXPECT_EQ(second.obstacle(), 0) << "that may still be a rival's vote";
+    manual_clock::advance(2 * patience);
+    vote(first, "k", reply::integer(-7));
+    EXPECT_EQ(second.obstacle(), -7);
+    EXPECT_EQ(elsewhere.obstacle(), 0);
+    vote(second, "k", reply::integer(-7));
+    EXPECT_EQ(second.obstacle(), -7);
+    vote(second, "k", busy);
+    EXPECT_EQ(second.obstacle(), 0) << "the key is gone, although the first waiter has not asked again";
+}
+
 TEST_F(Ballot, stays_blocked_if_a_round_is_lost_before_the_slow_master_is_due) {
     for (const auto& first : {ok, ok, ok, busy}) {
         a.answers(first);

@@ -19,6 +19,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <span>
 #include <stop_token>
@@ -91,6 +92,9 @@ public:
         deadline_ = deadline;
         begun_ = Clock::now();
         stage_ = stage::voting;
+        if (command.is(protocol::redlock::acquire_in_turn_script)) {
+            take_over_obstacle(command.argv()[3]);
+        }
         set_patience(of_quorum_->at(begun_));
         const auto others = std::ranges::count_if(masters_, [](auto& each) { return !each.wants_rest(); });
         const bool may_rest = std::cmp_greater_equal(others, votes_.needed());
@@ -164,7 +168,8 @@ public:
     bool is_split() const noexcept { return is_split_; }
     /// If we cannot win because some masters do not answer, and another one has had the same key for twice the patience, returns the hash of that
     /// key; otherwise 0. A rival would have given its vote back by now. Clients that reach more masters than we do may still be able to win.
-    std::int64_t obstacle() const noexcept { return is_blocked_ ? obstacle_ : 0; }
+    /// It is enough if another ballot of the quorum has found that out for our key.
+    std::int64_t obstacle() const noexcept { return is_blocked_ ? obstacle_ : of_quorum_->obstacle_at(key_); }
 
     /// The masters' connections can send a release again if necessary.
     static constexpr bool can_hand_over = voter<Conn, Clock>::entrusts;
@@ -370,7 +375,16 @@ private:
             std::ranges::count_if(masters_, [since](auto& each) { return each.is_only_slow(since); }));
     }
 
+    /// Otherwise each thread would keep the lock idle in turn, while it finds out the same. This round checks whether it still holds.
+    void take_over_obstacle(std::string_view key) noexcept {
+        key_ = std::hash<std::string_view>{}(key);
+        if (const auto known = obstacle(); known != 0 && !std::exchange(is_blocked_, true)) {
+            obstacle_ = known;
+            obstacle_since_ = begun_;
+        }
+    }
     void note_obstacle() noexcept {
+        const bool was_blocked = is_blocked_;
         const auto found = votes_.obstacle(obstacle_, open(looked_at_));
         if (found != 0 && found != obstacle_) {
             obstacle_ = found;
@@ -379,6 +393,9 @@ private:
         }
         // We stay blocked if the patience grows.
         is_blocked_ = found != 0 && (is_blocked_ || looked_at_ - obstacle_since_ >= 2 * patience_);
+        if (is_blocked_ || was_blocked) {
+            of_quorum_->note_obstacle(key_, is_blocked_ ? obstacle_ : 0);
+        }
     }
 
     const std::shared_ptr<quorum_patience> of_quorum_;
@@ -403,6 +420,7 @@ private:
     bool left_parts_ = false;
     bool is_split_ = false;
     bool is_blocked_ = false;
+    std::size_t key_ = 0;       // the hash of the lock's key
     std::int64_t obstacle_ = 0; // see votes
     time_point obstacle_since_{};
     std::string table_;

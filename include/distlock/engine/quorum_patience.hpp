@@ -7,6 +7,8 @@
 #include <algorithm>
 #include <atomic>
 #include <chrono>
+#include <cstddef>
+#include <cstdint>
 
 namespace distlock::detail {
 
@@ -55,6 +57,16 @@ public:
         }
     }
 
+    /// The latest obstacle that a waiter has waited out (see ballot::obstacle()), by the hash of its lock's key. If two threads mix up the pair,
+    /// a waiter loses its place for one round. That is better than a mutex, which a forked child could inherit locked.
+    /// @{
+    void note_obstacle(std::size_t key, std::int64_t obstacle) noexcept {
+        blocked_key_ = key;
+        obstacle_ = obstacle;
+    }
+    std::int64_t obstacle_at(std::size_t key) const noexcept { return blocked_key_ == key ? obstacle_.load() : 0; }
+    /// @}
+
     /// The waits for a master that is connecting. Extensions give it less time than split votes do, so each kind decides for itself.
     optional_wait for_extensions, for_split_votes;
 
@@ -67,6 +79,8 @@ private:
     const milliseconds usual_;
     std::atomic<time_point> were_only_late_before_{};
     std::atomic<time_point> is_longer_until_{};
+    std::atomic<std::size_t> blocked_key_{0};
+    std::atomic<std::int64_t> obstacle_{0};
 };
 
 } // namespace distlock::detail
