@@ -487,6 +487,15 @@ TEST_F(Election, a_grant_that_outlasts_the_ttl_uses_the_place_up) {
     EXPECT_EQ(masters.ranks[8], 192) << "it counts from that grant";
 }
 
+TEST_F(Election, takes_no_place_while_its_ttl_is_too_short_for_two_rounds) {
+    elected_lock brief{masters, {.ttl = 200ms}};
+    masters.plan = {busy.after(98ms), busy.after(97ms), granted, done};
+    brief.lock();
+    ASSERT_EQ(masters.ranks.size(), 3U);
+    EXPECT_EQ(masters.ranks[1], -1) << "the lease would be valid for 196 ms";
+    EXPECT_GE(masters.ranks[2], 0);
+}
+
 TEST_F(Election, gives_up_if_its_ttl_is_always_too_short_even_if_the_lock_is_busy_in_between) {
     elected_lock brief{masters, {.ttl = 100ms, .fenced = true}};
     for (int turn = 0; turn < 3; ++turn) {

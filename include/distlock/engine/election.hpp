@@ -151,7 +151,9 @@ private:
         rank_ = -1;
         const bool is_back_in_time =
             since_last <= gap + milliseconds{200}; // else a place would only keep the lock idle
-        if (is_waiting_ && !is_cut_off_ && is_back_in_time) {
+        // A waiter needs two rounds within its ttl. Otherwise each of many such threads would waste a turn, again and again.
+        const bool can_win = now + 2 * pace.latest_answer() < validity(now, this->options_.ttl);
+        if (is_waiting_ && !is_cut_off_ && is_back_in_time && can_win) {
             has_place_ = true;
             // The longer we wait, the higher our rank. It rises in steps, so that all masters can hear of it and grant the lock before the next one.
             const auto step =
