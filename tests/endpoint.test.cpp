@@ -130,6 +130,7 @@ TEST(Url, common_mistakes_are_named) {
     };
     EXPECT_NE(complaint("redis://bob:ab/cd@h").find("write a / in the password as %2F"), std::string::npos);
     EXPECT_NE(complaint("redis://bob:12/cd@h").find("write a / in the password as %2F"), std::string::npos);
+    EXPECT_NE(complaint("redis://bob:p@ss/word@h").find("write a / in the password as %2F"), std::string::npos);
     EXPECT_NE(complaint("redis://:12?cd@h").find("a ? as %3F"), std::string::npos);
     EXPECT_NE(complaint("redis://:a,b?cd@h:1").find("a ? as %3F"), std::string::npos);
     EXPECT_NE(complaint("redis://h:1,i:2").find("several hosts"), std::string::npos);

@@ -129,7 +129,7 @@ inline endpoint parse_url(std::string_view url) {
         out.path = detail::percent_decoded(path);
     } else {
         const bool has_late_login = path.find('@') != path.npos || query.find('@') != query.npos;
-        if (has_late_login && authority.find(':') != authority.npos) {
+        if (has_late_login && (authority.find(':') != authority.npos || !out.password.empty())) {
             detail::refuse_url(detail::complaint_about_password);
         }
         if (authority.find(',') != authority.npos) {
