@@ -1,6 +1,13 @@
 # SPDX-License-Identifier: MIT
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(distlock VERSION 0.1.0 DESCRIPTION "Locks that live in Redis, for C++20" LANGUAGES CXX)
+
+set(oldest_GNU 16)
+set(oldest_Clang 22)
+if(CMAKE_CXX_COMPILER_VERSION VERSION_LESS "${oldest_${CMAKE_CXX_COMPILER_ID}}")
+    message(FATAL_ERROR "distlock needs GCC ${oldest_GNU} or Clang ${oldest_Clang}, but ${CMAKE_CXX_COMPILER} has version "
+                        "${CMAKE_CXX_COMPILER_VERSION}. Set CXX to a newer compiler, and configure in an empty folder.")
+endif()
 
 # AUTO builds a part if the packages that it needs are installed. With ON, a missing package is an error.
 set(parts OFF)

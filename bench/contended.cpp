@@ -357,10 +357,7 @@ void register_contended() {
             };
             const auto add = [&](std::string_view policy, auto retry, bool is_default = false) {
                 add_way(
-                    policy,
-                    [retry](const std::string& url) {
-                        return each_its_own<decltype(retry)>{url, retry};
-                    },
+                    policy, [retry](const std::string& url) { return each_its_own<decltype(retry)>{url, retry}; },
                     is_default);
             };
             add("in line, the default", retry::backoff{}, true);

@@ -9,7 +9,12 @@ if(PROJECT_IS_TOP_LEVEL AND NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYP
     set(CMAKE_BUILD_TYPE RelWithDebInfo CACHE STRING "" FORCE)
 endif()
 
+# The headers have to stay C++20, because released programs are. tests/CMakeLists.txt checks them with that standard.
+set(CMAKE_CXX_STANDARD 23)
+set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+set(CMAKE_C_STANDARD 23)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF) # we have none, and files that are scanned are left out of unity builds
 set(distlock_warnings -Wall -Wextra -Wpedantic -Wconversion -Wshadow $<$<BOOL:${DISTLOCK_WERROR}>:-Werror>)
 
 # target_link_libraries(<own target> PRIVATE distlock_developer)
@@ -28,10 +33,8 @@ if(NOT distlock_has_asio)
     message(STATUS "distlock: left out what is for Asio (install libasio-dev)")
 endif()
 add_library(distlock_asio INTERFACE)
-if(CMAKE_CXX_COMPILER_ID MATCHES "Clang") # Asio 1.22 and libstdc++ don't detect Clang's coroutine support
-    target_compile_definitions(distlock_asio INTERFACE ASIO_HAS_CO_AWAIT=1 ASIO_HAS_STD_COROUTINE=1
-                                                       $<$<VERSION_LESS:$<CXX_COMPILER_VERSION>,17>:__cpp_impl_coroutine=201902L>)
-    target_compile_options(distlock_asio INTERFACE -fno-sanitize=function) # this check does not work with coroutines
+if(CMAKE_CXX_COMPILER_ID MATCHES "Clang") # Asio 1.22 does not detect Clang's coroutine support
+    target_compile_definitions(distlock_asio INTERFACE ASIO_HAS_CO_AWAIT=1 ASIO_HAS_STD_COROUTINE=1)
 endif()
 
 # distlock_can_build(<result> <what> <option> [<package> <its Debian package>]...)

@@ -4,7 +4,7 @@
 #                                                    distlock::openssl can be linked where hiredis and OpenSSL are found
 # find_package(distlock COMPONENTS hiredis openssl)  fails unless hiredis and OpenSSL are found
 
-cmake_policy(VERSION 3.22) # only for this file: the project may have older policies
+cmake_policy(VERSION 4.4) # only for this file: the project may have older policies
 
 if(NOT CMAKE_CXX_COMPILER_LOADED) # the compiled targets need it, even if nothing links them
     enable_language(CXX)

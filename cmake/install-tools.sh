@@ -11,7 +11,7 @@ die() { printf '%s\n' "$*" >&2; exit 1; }
 # Succeeds if the contents of this Debian package are already available, however they were installed.
 have() {
     case $1 in
-    g++ | cmake | ninja-build | pkg-config | redis-server | clang | clang-format | clang-tidy | git | strace | doxygen | python3 | openssl)
+    ninja-build | pkg-config | redis-server | clang-22 | clang-format-22 | clang-tidy-22 | git | strace | doxygen | python3 | openssl)
         command -v "${1%-build}" >/dev/null ;;
     libhiredis-dev) pkg-config --exists hiredis 2>/dev/null ;;
     libgtest-dev) pkg-config --exists gtest 2>/dev/null ;;
@@ -19,7 +19,7 @@ have() {
     libbenchmark-dev) pkg-config --exists benchmark 2>/dev/null ;;
     libcli11-dev) pkg-config --exists CLI11 2>/dev/null ;;
     liblua5.1-0-dev) pkg-config --exists lua5.1 2>/dev/null ;;
-    libclang-rt-*-dev) compgen -G "$(clang -print-resource-dir 2>/dev/null)/lib/*/libclang_rt.tsan*.a" >/dev/null ;;
+    libclang-rt-*-dev) compgen -G "$(clang-22 -print-resource-dir 2>/dev/null)/lib/*/libclang_rt.tsan*.a" >/dev/null ;;
     *) dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null | grep -qx installed ;;
     esac
 }
@@ -42,12 +42,14 @@ install_tools() {
         die "apt-get could not install: ${missing[*]}"
 }
 
-build_tools=(g++ cmake ninja-build pkg-config libhiredis-dev)
+# The compiler and CMake are not among them, because Debian 12's are too old. CMakeLists.txt checks their versions.
+build_tools=(ninja-build pkg-config libhiredis-dev)
 
 # configure <build folder> <cmake argument>...
 configure() {
     local build=$1 generator=()
     shift
+    command -v cmake >/dev/null || die "cmake is missing. distlock needs CMake 4.4 and GCC 16: see README.md."
     if command -v ninja >/dev/null && [[ ! -e $build/CMakeCache.txt ]]; then
         generator=(-G Ninja)
     fi

@@ -148,6 +148,7 @@ endif()
 foreach(source IN LISTS released)
     cmake_path(GET source STEM name)
     add_executable(released_${name} ${source})
+    set_target_properties(released_${name} PROPERTIES CXX_STANDARD 20)
     target_link_libraries(released_${name} PRIVATE distlock::hiredis distlock_redis_plus_plus distlock_developer
                                                    $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>)
     add_test(NAME released.${name}
@@ -177,9 +178,9 @@ if(chaos)
     add_subdirectory(chaos)
 endif()
 
-# Each header has to compile alone, without a warning. CMake knows since 3.24 how to check that.
+# Each header has to compile alone, as C++20 and without a warning.
 option(DISTLOCK_VERIFY_HEADERS "Compile each header by itself as a part of the build" ON)
-if(DISTLOCK_VERIFY_HEADERS AND CMAKE_VERSION VERSION_GREATER_EQUAL 3.24)
+if(DISTLOCK_VERIFY_HEADERS)
     file(GLOB_RECURSE headers CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/include/distlock/*.hpp)
     if(NOT OPENSSL_FOUND)
         list(FILTER headers EXCLUDE REGEX "openssl")
@@ -192,7 +193,7 @@ if(DISTLOCK_VERIFY_HEADERS AND CMAKE_VERSION VERSION_GREATER_EQUAL 3.24)
     add_library(each_header INTERFACE)
     target_sources(each_header INTERFACE FILE_SET HEADERS BASE_DIRS ${PROJECT_SOURCE_DIR}/include FILES ${headers})
     target_link_libraries(each_header INTERFACE distlock::hiredis distlock_redis_plus_plus $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>)
-    target_compile_options(each_header INTERFACE ${distlock_warnings})
+    target_compile_options(each_header INTERFACE -std=c++20 ${distlock_warnings}) # the last -std counts
     set_target_properties(each_header PROPERTIES VERIFY_INTERFACE_HEADER_SETS TRUE)
     add_custom_target(verify_headers ALL)
     add_dependencies(verify_headers each_header_verify_interface_header_sets)

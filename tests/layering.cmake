@@ -2,7 +2,7 @@
 #
 # Holds the headers under ROOT/include/distlock to their floors. The folder says which floor a header is on; includes point down or
 # stay on the floor, never go in a circle, and other libraries stay behind a door each.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 
 # floor 1   the words that users say (`words` below), and detail/
 # floor 2   protocol/

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
 # Shows layering.cmake small trees with one fault each, in SCRATCH, and wants each fault named.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 
 set(begin "// SPDX-License-Identifier: MIT\n#pragma once\n")
 

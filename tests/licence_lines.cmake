@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
 # Every text file of ours under ROOT begins with the SPDX line, in its own comment syntax; scripts have it after the #!.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 
 file(GLOB_RECURSE files RELATIVE ${ROOT} ${ROOT}/*.hpp ${ROOT}/*.cpp ${ROOT}/*.lua ${ROOT}/*.py ${ROOT}/*.js ${ROOT}/*.sh ${ROOT}/*.cmake
      ${ROOT}/*.md ${ROOT}/*.yml ${ROOT}/*/CMakeLists.txt ${ROOT}/*/run)

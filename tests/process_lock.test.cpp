@@ -462,7 +462,9 @@ TEST_F(ProcessLock, is_still_whole_when_its_own_lock_runs_the_last_callbacks) {
         int& seen;
     };
     int seen = 0;
-    { const process_lock<own_lock, clock> ends{seen, "k", {}, {}}; }
+    {
+        const process_lock<own_lock, clock> ends{seen, "k", {}, {}};
+    }
     EXPECT_EQ(seen, 2);
 }
 

@@ -44,41 +44,41 @@ template <class L>
 concept keeps_the_promises =
     timed_lockable<L> && !std::is_copy_constructible_v<L> && !std::is_move_constructible_v<L> &&
     !std::is_copy_assignable_v<L> && !std::is_move_assignable_v<L> && !std::is_default_constructible_v<L> &&
-    std::is_nothrow_destructible_v<L> && requires(L & l, const L& c, std::error_code& ec, const std::stop_token& stop) {
-    requires noexcept(l.unlock());
-    requires noexcept(c.owns_lock());
-    requires noexcept(static_cast<bool>(c));
-    requires noexcept(c.valid_until());
-    requires noexcept(c.remaining());
-    requires noexcept(c.key());
-    requires noexcept(c.token());
-    requires noexcept(c.lost());
-    requires noexcept(c.last_release());
-    { c.valid_until() } -> std::same_as<lease_clock::time_point>;
-    { c.remaining() } -> std::same_as<lease_clock::duration>;
-    { c.key() } -> std::same_as<std::string_view>;
-    { c.token() } -> std::same_as<std::string_view>;
-    { c.lost() } -> std::same_as<loss_reason>;
-    { c.last_release() } -> std::same_as<release_outcome>;
-    { c.stop_token() } -> std::same_as<std::stop_token>;
-    { c.last_error() } -> std::same_as<std::string>;
-    { l.release() } -> std::same_as<release_outcome>;
-    { l.extend() } -> std::same_as<bool>;
-    { l.extend(std::chrono::seconds{1}) } -> std::same_as<bool>;
-    // The overloads that take an error code or a stop token.
-    { l.lock(ec) } -> std::same_as<void>;
-    { l.lock(stop) } -> std::same_as<void>;
-    { l.lock(stop, ec) } -> std::same_as<void>;
-    { l.try_lock(ec) } -> std::same_as<bool>;
-    { l.try_lock_for(std::chrono::seconds{1}, ec) } -> std::same_as<bool>;
-    { l.try_lock_for(std::chrono::seconds{1}, stop) } -> std::same_as<bool>;
-    { l.try_lock_for(std::chrono::seconds{1}, stop, ec) } -> std::same_as<bool>;
-    { l.try_lock_until(lease_clock::now(), ec) } -> std::same_as<bool>;
-    { l.try_lock_until(lease_clock::now(), stop, ec) } -> std::same_as<bool>;
-    { l.release(ec) } -> std::same_as<release_outcome>;
-    { l.extend(ec) } -> std::same_as<bool>;
-    { l.extend(std::chrono::milliseconds{1}, ec) } -> std::same_as<bool>;
-};
+    std::is_nothrow_destructible_v<L> && requires(L& l, const L& c, std::error_code& ec, const std::stop_token& stop) {
+        requires noexcept(l.unlock());
+        requires noexcept(c.owns_lock());
+        requires noexcept(static_cast<bool>(c));
+        requires noexcept(c.valid_until());
+        requires noexcept(c.remaining());
+        requires noexcept(c.key());
+        requires noexcept(c.token());
+        requires noexcept(c.lost());
+        requires noexcept(c.last_release());
+        { c.valid_until() } -> std::same_as<lease_clock::time_point>;
+        { c.remaining() } -> std::same_as<lease_clock::duration>;
+        { c.key() } -> std::same_as<std::string_view>;
+        { c.token() } -> std::same_as<std::string_view>;
+        { c.lost() } -> std::same_as<loss_reason>;
+        { c.last_release() } -> std::same_as<release_outcome>;
+        { c.stop_token() } -> std::same_as<std::stop_token>;
+        { c.last_error() } -> std::same_as<std::string>;
+        { l.release() } -> std::same_as<release_outcome>;
+        { l.extend() } -> std::same_as<bool>;
+        { l.extend(std::chrono::seconds{1}) } -> std::same_as<bool>;
+        // The overloads that take an error code or a stop token.
+        { l.lock(ec) } -> std::same_as<void>;
+        { l.lock(stop) } -> std::same_as<void>;
+        { l.lock(stop, ec) } -> std::same_as<void>;
+        { l.try_lock(ec) } -> std::same_as<bool>;
+        { l.try_lock_for(std::chrono::seconds{1}, ec) } -> std::same_as<bool>;
+        { l.try_lock_for(std::chrono::seconds{1}, stop) } -> std::same_as<bool>;
+        { l.try_lock_for(std::chrono::seconds{1}, stop, ec) } -> std::same_as<bool>;
+        { l.try_lock_until(lease_clock::now(), ec) } -> std::same_as<bool>;
+        { l.try_lock_until(lease_clock::now(), stop, ec) } -> std::same_as<bool>;
+        { l.release(ec) } -> std::same_as<release_outcome>;
+        { l.extend(ec) } -> std::same_as<bool>;
+        { l.extend(std::chrono::milliseconds{1}, ec) } -> std::same_as<bool>;
+    };
 
 static_assert(keeps_the_promises<redis_lock<hiredis_connection>>);
 static_assert(keeps_the_promises<redis_lock<hiredis_ref, retry::spin>>);

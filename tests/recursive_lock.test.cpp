@@ -23,17 +23,11 @@ static_assert(std::is_same_v<decltype(recursive_lock{std::declval<pipelined_lock
 
 // It has only those members that the wrapped lock has.
 template <class Lock>
-constexpr bool takes_a_ttl = requires(Lock& it) {
-    it.extend(std::chrono::seconds{1});
-};
+constexpr bool takes_a_ttl = requires(Lock& it) { it.extend(std::chrono::seconds{1}); };
 template <class Lock>
-constexpr bool has_last_release = requires(Lock& it) {
-    it.last_release();
-};
+constexpr bool has_last_release = requires(Lock& it) { it.last_release(); };
 template <class Lock>
-constexpr bool has_last_error = requires(Lock& it) {
-    it.last_error();
-};
+constexpr bool has_last_error = requires(Lock& it) { it.last_error(); };
 using for_threads = recursive_lock<process_lock<pipelined_lock>>;
 static_assert(takes_a_ttl<recursive> && has_last_release<recursive> && has_last_error<recursive>);
 static_assert(!takes_a_ttl<for_threads> && !has_last_release<for_threads> && !has_last_error<for_threads>);

@@ -16,8 +16,7 @@ namespace {
 
 /// Other programs choose their labels: nothing in one may reach the terminal as a command.
 std::string harmless(std::string label) {
-    std::ranges::replace_if(
-        label, [](unsigned char c) { return c < 0x20 || c >= 0x7f; }, '?');
+    std::ranges::replace_if(label, [](unsigned char c) { return c < 0x20 || c >= 0x7f; }, '?');
     return label;
 }
 

@@ -146,9 +146,7 @@ command_line parse(int argc, char** argv) {
         "How long to wait for the lock, or for a server that is down;\n0: do not wait. The default is to wait for "
         "ever for the lock,\nand 10 s for a server. A server that hangs may take 25 s more,\nor about a minute with "
         "TLS. The command may still start then");
-    app.add_flag_callback(
-           "-n,--nonblock", [&] { chosen.wait = 0ms; }, "The same as --wait 0")
-        ->excludes(wait);
+    app.add_flag_callback("-n,--nonblock", [&] { chosen.wait = 0ms; }, "The same as --wait 0")->excludes(wait);
     app.add_option("-E,--conflict-exit-code", chosen.conflict_exit_code,
                    "The exit code when another owner has kept the lock (1)")
         ->transform(without_leading_zeros)

@@ -10,7 +10,7 @@ inline sigset_t signals_for_the_command() {
     sigset_t all{};
     sigemptyset(&all);
     const auto add = [&all](int signal) {
-        struct sigaction now {};
+        struct sigaction now{};
         sigaction(signal, nullptr, &now);
         if (now.sa_handler != SIG_IGN) {
             sigaddset(&all, signal);

@@ -79,25 +79,25 @@ public:
     /// watchdog but `over.watchdog()`.
     /// @{
     basic_asio_lock(basic_asio_pool<connection>& over, std::string key,
-                    lock_options options = detail::defaults<lock_options>()) requires
-        std::constructible_from<Lock, connection&, std::string, lock_options>
+                    lock_options options = detail::defaults<lock_options>())
+        requires std::constructible_from<Lock, connection&, std::string, lock_options>
         : its_{make(over, false, std::move(options), std::move(key))} {}
     basic_asio_lock(basic_asio_pool<connection>& over, std::string key, std::int64_t permits,
-                    lock_options options = detail::defaults<lock_options>()) requires
-        std::constructible_from<Lock, connection&, std::string, std::int64_t, lock_options>
+                    lock_options options = detail::defaults<lock_options>())
+        requires std::constructible_from<Lock, connection&, std::string, std::int64_t, lock_options>
         : its_{make(over, true, std::move(options), std::move(key), permits)} {}
     basic_asio_lock(basic_asio_pool<connection>& over, std::vector<std::string> keys,
-                    lock_options options = detail::defaults<lock_options>()) requires
-        std::constructible_from<Lock, connection&, std::vector<std::string>, lock_options>
+                    lock_options options = detail::defaults<lock_options>())
+        requires std::constructible_from<Lock, connection&, std::vector<std::string>, lock_options>
         : its_{make(over, false, std::move(options), std::move(keys))} {}
     /// @}
     /// Only a multi_lock takes several keys.
     /// @{
-    basic_asio_lock(basic_asio_pool<connection>&, detail::several_keys, std::int64_t, lock_options = {}) requires
-        std::constructible_from<Lock, connection&, std::string, std::int64_t, lock_options>
+    basic_asio_lock(basic_asio_pool<connection>&, detail::several_keys, std::int64_t, lock_options = {})
+        requires std::constructible_from<Lock, connection&, std::string, std::int64_t, lock_options>
     = delete;
-    basic_asio_lock(basic_asio_pool<connection>&, detail::several_keys,
-                    lock_options = {}) requires std::constructible_from<Lock, connection&, std::string, lock_options>
+    basic_asio_lock(basic_asio_pool<connection>&, detail::several_keys, lock_options = {})
+        requires std::constructible_from<Lock, connection&, std::string, lock_options>
     = delete;
     /// @}
     /// `{{"a", "b"}}` is not two keys.
@@ -220,9 +220,8 @@ private:
         return made;
     }
 
-    static detail::wait_limit shared(detail::wait_limit limit) noexcept requires requires(Lock& lock) {
-        lock.lock_shared();
-    }
+    static detail::wait_limit shared(detail::wait_limit limit) noexcept
+        requires requires(Lock& lock) { lock.lock_shared(); }
     {
         limit.shares = true;
         return limit;

@@ -163,7 +163,7 @@ struct lease_clock {
         static pthread_t start(function body, void* with) {
             sigset_t all{};
             sigset_t before{};
-            (::sigfillset)(&all);
+            (::sigfillset)(&all); // NOLINT(readability-redundant-parentheses): it is also a macro on macOS
             ::pthread_sigmask(SIG_SETMASK, &all, &before);
             pthread_t made{};
             const int error = ::pthread_create(&made, nullptr, body, with);
@@ -206,24 +206,23 @@ concept runs_something = runs_function<T> || std::constructible_from<T, void (*)
 /// members that they have in lease_clock. A thread is made from a function and its argument, or from a function
 /// object. Without this_thread(), threads are identified by lease_clock::this_thread().
 template <class C>
-concept threading_clock = clock_source<C> && detail::runs_something<typename C::thread> &&
+concept threading_clock =
+    clock_source<C> && detail::runs_something<typename C::thread> &&
     requires(typename C::monitor& monitor, typename C::thread& thread, lease_clock::time_point wake) {
-    monitor.lock();
-    monitor.unlock();
-    monitor.notify_all();
-    monitor.wait_until(wake);
-    thread.join();
-    { thread.is_current() } -> std::same_as<bool>;
-};
+        monitor.lock();
+        monitor.unlock();
+        monitor.notify_all();
+        monitor.wait_until(wake);
+        thread.join();
+        { thread.is_current() } -> std::same_as<bool>;
+    };
 
 static_assert(threading_clock<lease_clock>);
 
 namespace detail {
 
 template <class C>
-inline constexpr bool is_event_loop = requires {
-    C::is_event_loop;
-};
+inline constexpr bool is_event_loop = requires { C::is_event_loop; };
 
 template <threading_clock C>
 auto calling_thread() noexcept {

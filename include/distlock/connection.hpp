@@ -52,10 +52,10 @@ namespace distlock {
 /// - `C another() const`: returns one more connection to the same server, not yet connected. It may read only members that
 ///   never change, because a forked child calls it, and at the fork a thread of the parent may have been changing the others.
 template <class C>
-concept connection = requires(C& c, std::span<const std::string_view> argv, lease_clock::time_point deadline,
-                              std::error_code& ec) {
-    { c.execute(argv, deadline, ec) } -> std::same_as<reply>;
-};
+concept connection =
+    requires(C& c, std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
+        { c.execute(argv, deadline, ec) } -> std::same_as<reply>;
+    };
 
 /// A transport that can send a command without waiting for its reply, so that unlock() need not wait.
 ///
@@ -76,8 +76,8 @@ concept connection = requires(C& c, std::span<const std::string_view> argv, leas
 /// that finds too few `replicas` does not look for another master.
 /// Over a wrapper, the outcome of an unlock() is lost once a later reply is read, or after a thousand later unlock()s.
 template <class C>
-concept pipelined_connection = connection<C> &&
-    requires(C& c, std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
+concept pipelined_connection = connection<C> && requires(C& c, std::span<const std::string_view> argv,
+                                                         lease_clock::time_point deadline, std::error_code& ec) {
     c.send(argv, deadline, ec);
     { c.receive(deadline, ec) } -> std::same_as<reply>;
 };
@@ -98,8 +98,8 @@ enum class readiness : std::uint8_t {
 /// `wait_any` returns when ready() or try_receive() of one of them may have made progress, or at `until`, or earlier. Provide
 /// `entrust` too (see above): without it, a master that cannot be reached when the lock is released keeps the key for the ttl.
 template <class C>
-concept parallel_connection = pipelined_connection<C> &&
-    requires(C& c, std::span<C* const> several, lease_clock::time_point until, std::error_code& ec) {
+concept parallel_connection = pipelined_connection<C> && requires(C& c, std::span<C* const> several,
+                                                                  lease_clock::time_point until, std::error_code& ec) {
     { c.ready(until) } -> std::same_as<readiness>;
     { c.try_receive(ec) } -> std::same_as<std::optional<reply>>;
     C::wait_any(several, until);

@@ -11,7 +11,7 @@ namespace distlock {
 ///
 /// The category maps the enumerators that have a counterpart in `std::errc` to it, so
 /// `ec == std::errc::invalid_argument` works as well as `ec == distlock::errc::invalid_argument`.
-enum class errc {
+enum class errc { // NOLINT(performance-enum-size): std::error_code holds an int
     /// The server could not be reached, and nothing was sent: the command was NOT carried out.
     unreachable = 1,
     /// The command was sent and no answer came: it MAY have been carried out. The lock has then tried to undo it. Also if the server refuses

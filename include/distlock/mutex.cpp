@@ -69,7 +69,7 @@ struct distlock_mutex {
 };
 
 /// What all mutexes of a server share. They keep it alive.
-struct shared_server {
+struct shared_server { // NOLINT(misc-use-internal-linkage): distlock_server, which mutex.hpp names, holds one
     shared_server() = default;
     shared_server(const shared_server&) = delete;
     shared_server& operator=(const shared_server&) = delete;

@@ -97,8 +97,7 @@ public:
     /// For several keys, share an existing multi_lock.
     template <class Conn>
         requires std::constructible_from<Lock, Conn&, std::string, lock_options>
-        process_lock(Conn&, detail::several_keys, lock_options = {}, pass_options = {})
-    = delete;
+    process_lock(Conn&, detail::several_keys, lock_options = {}, pass_options = {}) = delete;
 
     /// Gives a readable compile error if, for example, a URL is passed instead of a connection.
     template <detail::not_a_connection Other>

@@ -92,8 +92,8 @@ public:
         check(different);
     }
     /// The same for a list of URLs.
-    explicit quorum(std::initializer_list<url> addresses,
-                    quorum_options options = {}) requires std::constructible_from<Conn, const std::string_view&>
+    explicit quorum(std::initializer_list<url> addresses, quorum_options options = {})
+        requires std::constructible_from<Conn, const std::string_view&>
         : quorum{texts(addresses), options} {}
 
     /// The same for an existing std::initializer_list.
@@ -149,8 +149,11 @@ public:
     }
 
     /// Returns another quorum of the same masters, with connections of its own.
-    quorum another() const requires requires(const Conn& c) { new Conn(c.another()); }
-    { return quorum{*this, options_}; }
+    quorum another() const
+        requires requires(const Conn& c) { new Conn(c.another()); }
+    {
+        return quorum{*this, options_};
+    }
 
     /// Used by the locks.
     class borrower : public detail::ballot<Conn, Clock> {

@@ -47,13 +47,12 @@ class recursive_lock : detail::lockable<recursive_lock<Lock>, lease_clock> {
     // A process_lock looks for the members that need these.
     static constexpr bool shows_options = requires(const Lock& its) { its.fenced(); };
     static constexpr bool shows_outages = requires(const Lock& its) { its.unanswered_since(); };
-    static constexpr bool shows_failures = requires(const Lock& its) {
-        its.unanswered_since(detail::of_failed_call{});
-    };
+    static constexpr bool shows_failures =
+        requires(const Lock& its) { its.unanswered_since(detail::of_failed_call{}); };
     // And it lacks the members that need these.
-    static constexpr bool changes_ttl = requires(Lock & its) { its.extend(std::chrono::milliseconds{}); };
-    static constexpr bool shows_release = requires(Lock & its) { its.last_release(); };
-    static constexpr bool shows_error = requires(Lock & its) { its.last_error(); };
+    static constexpr bool changes_ttl = requires(Lock& its) { its.extend(std::chrono::milliseconds{}); };
+    static constexpr bool shows_release = requires(Lock& its) { its.last_release(); };
+    static constexpr bool shows_error = requires(Lock& its) { its.last_error(); };
 
 public:
     /// The unit of a ttl.
@@ -72,8 +71,7 @@ public:
     /// For several keys, wrap an existing multi_lock.
     template <class Conn, class... More>
         requires std::constructible_from<Lock, Conn&, std::string, lock_options, More...>
-        recursive_lock(Conn&, detail::several_keys, lock_options = {}, More...)
-    = delete;
+    recursive_lock(Conn&, detail::several_keys, lock_options = {}, More...) = delete;
 
     /// Gives a readable compile error if, for example, a URL is passed instead of a connection.
     template <detail::not_a_connection Other>
@@ -123,8 +121,14 @@ public:
     /// @{
     bool extend() { return lock_.extend(); }
     bool extend(std::error_code& ec) { return lock_.extend(ec); }
-    bool extend(std::chrono::milliseconds ttl) requires changes_ttl { return lock_.extend(ttl); }
-    bool extend(std::chrono::milliseconds ttl, std::error_code& ec) requires changes_ttl {
+    bool extend(std::chrono::milliseconds ttl)
+        requires changes_ttl
+    {
+        return lock_.extend(ttl);
+    }
+    bool extend(std::chrono::milliseconds ttl, std::error_code& ec)
+        requires changes_ttl
+    {
         return lock_.extend(ttl, ec);
     }
     bool owns_lock() const noexcept { return lock_.owns_lock(); }
@@ -132,20 +136,40 @@ public:
     lease_clock::time_point valid_until() const noexcept { return lock_.valid_until(); }
     lease_clock::duration remaining() const noexcept { return lock_.remaining(); }
     std::uint64_t fence() const { return lock_.fence(); }
-    bool fenced() const noexcept requires shows_options { return lock_.fenced(); }
-    milliseconds min_hold() const noexcept requires shows_options { return lock_.min_hold(); }
-    lease_clock::time_point unanswered_since() const noexcept requires shows_outages {
+    bool fenced() const noexcept
+        requires shows_options
+    {
+        return lock_.fenced();
+    }
+    milliseconds min_hold() const noexcept
+        requires shows_options
+    {
+        return lock_.min_hold();
+    }
+    lease_clock::time_point unanswered_since() const noexcept
+        requires shows_outages
+    {
         return lock_.unanswered_since();
     }
-    lease_clock::time_point unanswered_since(detail::of_failed_call tag) const noexcept requires shows_failures {
+    lease_clock::time_point unanswered_since(detail::of_failed_call tag) const noexcept
+        requires shows_failures
+    {
         return lock_.unanswered_since(tag);
     }
     std::string_view key() const noexcept { return lock_.key(); }
     std::string_view token() const noexcept { return lock_.token(); }
     std::stop_token stop_token() const { return lock_.stop_token(); }
     loss_reason lost() const noexcept { return lock_.lost(); }
-    release_outcome last_release() const noexcept requires shows_release { return lock_.last_release(); }
-    std::string last_error() const requires shows_error { return lock_.last_error(); }
+    release_outcome last_release() const noexcept
+        requires shows_release
+    {
+        return lock_.last_release();
+    }
+    std::string last_error() const
+        requires shows_error
+    {
+        return lock_.last_error();
+    }
     /// @}
 
 private:
@@ -167,7 +191,7 @@ private:
     }
 
     /// Unlocks one level and returns true if it was the last.
-    bool leaves_last() noexcept { return depth_ > 0 && --depth_ == 0; }
+    bool leaves_last() noexcept { return depth_ > 0 && --depth_ == 0; } // NOLINT(bugprone-inc-dec-in-conditions)
     /// The same, or there is no level and the last release may be repeated. Another recursive_lock may hold the wrapped lock by now.
     bool may_release() noexcept { return may_let_go() && depth_ > 0 ? leaves_last() : !lock_.owns_lock(); }
     /// False if the wrapped lock would ignore this thread. Then the level has to stay, or the owner's unlock() would do nothing either.

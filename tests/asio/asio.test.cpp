@@ -59,17 +59,13 @@ using callback = std::function<void(std::error_code)>; // one type for all, so t
 
 // Each pair of braces would make one string of two unrelated things.
 template <class Pool, class Second>
-constexpr bool takes_in_braces = requires(asio::io_context& io, Second second) {
-    Pool{io, {"redis://a", second}};
-};
+constexpr bool takes_in_braces = requires(asio::io_context& io, Second second) { Pool{io, {"redis://a", second}}; };
 template <class Pool>
-constexpr bool takes_a_list_of_hosts_and_ports = requires(asio::io_context& io) {
-    Pool{io, {{"a", 6379}, {"b", 6379}}};
-};
+constexpr bool takes_a_list_of_hosts_and_ports =
+    requires(asio::io_context& io) { Pool{io, {{"a", 6379}, {"b", 6379}}}; };
 template <class Pool>
-constexpr bool takes_sentinels_with_ports = requires(asio::io_context& io) {
-    Pool{io, {{"a", 26379}, {"b", 26379}}, "master"};
-};
+constexpr bool takes_sentinels_with_ports =
+    requires(asio::io_context& io) { Pool{io, {{"a", 26379}, {"b", 26379}}, "master"}; };
 static_assert(takes_in_braces<asio_cluster_pool, const char (&)[10]>);
 static_assert(!takes_in_braces<asio_pool, const char (&)[10]>);
 static_assert(!takes_in_braces<asio_pool, unsigned short>);
@@ -140,13 +136,9 @@ protected:
 
 // As one string, the two would span whatever lies between them in memory.
 template <class Made, class First, class... More>
-constexpr bool takes_two_literals = requires(First& first, More... more) {
-    Made(first, {"a", "bc"}, more...);
-};
+constexpr bool takes_two_literals = requires(First& first, More... more) { Made(first, {"a", "bc"}, more...); };
 template <class Made>
-constexpr bool takes_them_in_double_braces = requires(asio_pool& over) {
-    Made(over, {{"a", "bc"}});
-};
+constexpr bool takes_them_in_double_braces = requires(asio_pool& over) { Made(over, {{"a", "bc"}}); };
 static_assert(takes_two_literals<asio_multi_lock, asio_pool>);
 static_assert(!takes_them_in_double_braces<asio_multi_lock>);
 static_assert(!takes_two_literals<asio_lock, asio_pool>);
@@ -1646,9 +1638,8 @@ TEST(asio_context, AContextThatEndsDuringAPlannedFailoverLeavesNoKeyAtTheNextMas
         lock.async_lock([](std::error_code ec) { EXPECT_FALSE(ec); });
         io.run();
         ASSERT_TRUE(test::eventually([&] { return replica.connect_admin().pttl("k") > 0; }));
-        ASSERT_TRUE(test::eventually([&] {
-            return !watches.connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"}).is_error();
-        }));
+        ASSERT_TRUE(test::eventually(
+            [&] { return !watches.connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"}).is_error(); }));
         ASSERT_TRUE(test::eventually([&] { return !has_replica(); }));
     }
     EXPECT_TRUE(test::eventually([&] { return replica.connect_admin().pttl("k") == -2; }));
@@ -1682,9 +1673,8 @@ TEST(asio_context, RepeatsAReleaseAtTheNextMasterForAsLongAsAnExtendedLeaseLasts
     next.command({"SET", "k", token, "PX", "600000"}); // as if it had missed the release
     first.command({"SET", "over a ttl", "", "PX", "3000"});
     ASSERT_TRUE(run_until([&] { return first.pttl("over a ttl") == -2; }));
-    ASSERT_TRUE(run_until([&] {
-        return !watches.connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"}).is_error();
-    }));
+    ASSERT_TRUE(
+        run_until([&] { return !watches.connect_admin().command({"SENTINEL", "FAILOVER", "mymaster"}).is_error(); }));
     EXPECT_TRUE(run_until([&] {
         try {
             return replica.connect_admin().pttl("k") == -2;

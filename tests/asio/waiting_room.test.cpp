@@ -64,8 +64,8 @@ protected:
 
     /// Lets somebody wait whose name is noted in `asked` when it asks the server, or behind a '!' when it fails with another. `meets`: what it
     /// does then.
-    void enter(
-        const std::string& name, std::optional<lease_clock::duration> patience, std::function<void()> meets = [] {}) {
+    void
+    enter(const std::string& name, std::optional<lease_clock::duration> patience, std::function<void()> meets = [] {}) {
         const auto ask = [this, name, meets = std::move(meets)](const room::waiter& me, const failure* others) {
             asked += others != nullptr ? '!' + name : name;
             limit = me.limit;

@@ -4,7 +4,7 @@
 # lines under #ifdef REJECT only, so a refusal has no other reason.
 #
 # Where SOURCE has comments `// says: <text>`, there have to be as many errors, and each has to have that text.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 
 set(ENV{LC_ALL} C) # the compiler's own words
 

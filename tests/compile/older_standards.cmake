@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
 # In C++17 a header under INCLUDE/distlock compiles, or its first error says what to do, and another one ends it there.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 set(ENV{LC_ALL} C) # the compiler's own words
 
 file(GLOB headers RELATIVE ${INCLUDE} ${INCLUDE}/distlock/*.hpp)

@@ -6,7 +6,7 @@
 #   DISTLOCK_REPOSITORY  fetch it from there; if neither is set, look for an installed distlock
 #   HIREDIS_SOURCE_DIR   use the target hiredis of the project there
 #   WANTED_VERSION       the version asked for
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 project(consumer LANGUAGES CXX)
 
 if(HIREDIS_SOURCE_DIR)

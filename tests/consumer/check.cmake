@@ -12,7 +12,7 @@
 #   debian_package    from the package that cpack makes in BUILD, by pkg-config
 #   library           installed with the distlock::mutex library from BUILD, which is then used from C++11
 #   missing_packages  configures ROOT itself, without the packages that its tests, benchmarks and examples need
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 
 file(REMOVE_RECURSE ${SCRATCH})
 file(MAKE_DIRECTORY ${SCRATCH})
@@ -80,7 +80,7 @@ if(WAY STREQUAL "missing_packages")
     expect("hiredis_was_not_found__on_Debian_install_libhiredis-dev" "${errors}")
     expect("link interface of target .distlock_mutex" "${errors}")
     file(WRITE ${SCRATCH}/tls/CMakeLists.txt "
-        cmake_minimum_required(VERSION 3.22)
+        cmake_minimum_required(VERSION 4.4)
         project(tls CXX)
         add_subdirectory(${ROOT} distlock)
         add_executable(tls ${program})
@@ -88,6 +88,10 @@ if(WAY STREQUAL "missing_packages")
     execute_process(COMMAND ${cmake} -S ${SCRATCH}/tls -B ${SCRATCH}/tls/build -D CMAKE_DISABLE_FIND_PACKAGE_OpenSSL=ON
                     OUTPUT_QUIET ERROR_VARIABLE errors)
     expect("OpenSSL_was_not_found__on_Debian_install_libssl-dev" "${errors}")
+    file(WRITE ${SCRATCH}/old_compiler.cmake "set(CMAKE_CXX_COMPILER_VERSION 15.2)")
+    execute_process(COMMAND ${cmake} -S ${ROOT} -B ${SCRATCH}/old_compiler -D CMAKE_PROJECT_INCLUDE=${SCRATCH}/old_compiler.cmake
+                    OUTPUT_QUIET ERROR_VARIABLE errors)
+    expect("CMake Error.*distlock needs GCC 16 or Clang 22" "${errors}")
     # Installing the headers needs no hiredis.
     run(${cmake} -S ${ROOT} -B ${SCRATCH}/headers -D CMAKE_DISABLE_FIND_PACKAGE_hiredis=ON)
     run(${CMAKE_COMMAND} --install ${SCRATCH}/headers --prefix ${SCRATCH}/prefix)
@@ -142,7 +146,7 @@ if(WAY STREQUAL "library")
 
     # A shared library has hiredis linked into it; a static one still needs it. A stand-in saves building both.
     file(WRITE ${SCRATCH}/alone/CMakeLists.txt [[
-        cmake_minimum_required(VERSION 3.22)
+        cmake_minimum_required(VERSION 4.4)
         project(alone CXX)
         add_library(distlock::mutex ${KIND} IMPORTED)
         find_package(distlock COMPONENTS mutex)
@@ -193,7 +197,7 @@ if(WAY STREQUAL "wrong_version")
 
     # A project that can do without distlock goes on as it was, and is told what to install.
     file(WRITE ${SCRATCH}/optional/CMakeLists.txt [[
-        cmake_minimum_required(VERSION 3.22)
+        cmake_minimum_required(VERSION 4.4)
         project(optional CXX)
         find_package(distlock COMPONENTS distlock hiredis)
         message("found: ${distlock_FOUND}, modules: '${CMAKE_MODULE_PATH}'")
@@ -207,7 +211,7 @@ if(WAY STREQUAL "wrong_version")
     expect("libhiredis-dev.*found: 0, modules: ''" "${errors_ON}")
 
     file(WRITE ${SCRATCH}/capital/CMakeLists.txt [[
-        cmake_minimum_required(VERSION 3.22)
+        cmake_minimum_required(VERSION 4.4)
         project(capital CXX)
         find_package(Distlock COMPONENTS hiredis)
         message("found: ${Distlock_FOUND}")
@@ -217,7 +221,7 @@ if(WAY STREQUAL "wrong_version")
     expect("libhiredis-dev.*found: 0" "${errors}")
 
     # The compiled targets need a C++ compiler, even if nothing links them.
-    file(WRITE ${SCRATCH}/in_c/CMakeLists.txt "cmake_minimum_required(VERSION 3.22)\nproject(in_c C)\nfind_package(distlock REQUIRED)\n")
+    file(WRITE ${SCRATCH}/in_c/CMakeLists.txt "cmake_minimum_required(VERSION 4.4)\nproject(in_c C)\nfind_package(distlock REQUIRED)\n")
     run(${cmake} -S ${SCRATCH}/in_c -B ${SCRATCH}/in_c/build ${installed})
 
     # A packager may put the headers elsewhere.
@@ -280,7 +284,7 @@ elseif(WAY STREQUAL "fetched_hiredis")
 else()
     run(${configure} -D DISTLOCK_SOURCE_DIR=${ROOT} -B ${SCRATCH}/build)
     file(WRITE ${SCRATCH}/exports/CMakeLists.txt "
-        cmake_minimum_required(VERSION 3.22)
+        cmake_minimum_required(VERSION 4.4)
         project(exports CXX)
         add_subdirectory(${ROOT} distlock)
         add_library(theirs INTERFACE)

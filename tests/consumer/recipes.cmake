@@ -2,7 +2,7 @@
 #
 # Runs the vcpkg port and the Conan recipe from ROOT/cmake with stand-ins for both tools, and checks what they package
 # in SCRATCH.
-cmake_minimum_required(VERSION 3.22)
+cmake_minimum_required(VERSION 4.4)
 file(REMOVE_RECURSE ${SCRATCH})
 file(STRINGS ${ROOT}/CMakeLists.txt version REGEX "^project[(]distlock VERSION")
 string(REGEX REPLACE ".* VERSION ([0-9.]+).*" "\\1" version "${version}")

@@ -18,13 +18,11 @@ constexpr bool takes_lists = requires(pipelined_lock& lock, Code&... ec) {
     lock.eval_if_held("", {}, {{"a"}, {"bc"}}, ec...);
 };
 template <class... Code>
-constexpr bool takes_keys_in_double_braces = requires(pipelined_lock& lock, Code&... ec) {
-    lock.eval_if_held("", {{"a", "bc"}}, {}, ec...);
-};
+constexpr bool takes_keys_in_double_braces =
+    requires(pipelined_lock& lock, Code&... ec) { lock.eval_if_held("", {{"a", "bc"}}, {}, ec...); };
 template <class... Code>
-constexpr bool takes_arguments_in_double_braces = requires(pipelined_lock& lock, Code&... ec) {
-    lock.eval_if_held("", {}, {{"a", "bc"}}, ec...);
-};
+constexpr bool takes_arguments_in_double_braces =
+    requires(pipelined_lock& lock, Code&... ec) { lock.eval_if_held("", {}, {{"a", "bc"}}, ec...); };
 static_assert(takes_lists<> && takes_lists<std::error_code>);
 static_assert(!takes_keys_in_double_braces<> && !takes_keys_in_double_braces<std::error_code>);
 static_assert(!takes_arguments_in_double_braces<> && !takes_arguments_in_double_braces<std::error_code>);

@@ -265,9 +265,7 @@ TEST_F(BareLease, a_child_registers_anew_with_the_watchdog) {
 
 TEST_F(BareLease, a_child_does_not_have_its_parents_lease_renewed) {
     grant(*lease);
-    EXPECT_EQ(in_a_fork([this] {
-                  return detail::extension{*lease, {}}.extend(10s, ec) || watchdog.watches() ? 1 : 0;
-              }),
+    EXPECT_EQ(in_a_fork([this] { return detail::extension{*lease, {}}.extend(10s, ec) || watchdog.watches() ? 1 : 0; }),
               0);
     redis.expect(del("t")).answers(yes());
 }

@@ -152,7 +152,9 @@ TEST_F(Watched, is_forgotten_when_the_lock_goes_after_it_was_removed_and_release
 }
 
 TEST_F(Watched, is_forgotten_by_a_lock_that_was_never_held) {
-    { const blocking_lock other{redis, "k", {.ttl = 10s, .watchdog = &watchdog}}; }
+    {
+        const blocking_lock other{redis, "k", {.ttl = 10s, .watchdog = &watchdog}};
+    }
     EXPECT_EQ(watchdog.log, strings{"forget"});
 }
 

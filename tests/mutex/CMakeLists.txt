@@ -11,7 +11,7 @@ target_include_directories(distlock_shared_mutex INTERFACE ${PROJECT_SOURCE_DIR}
 set(options_14 -fno-rtti)
 set(options_17 -D_GLIBCXX_USE_CXX11_ABI=0)
 set(library distlock::mutex)
-foreach(standard IN ITEMS 11 14 17 20)
+foreach(standard IN ITEMS 11 14 17 20 23)
     add_executable(mutex_${standard} program.cpp)
     set_target_properties(mutex_${standard} PROPERTIES CXX_STANDARD ${standard} CXX_STANDARD_REQUIRED ON)
     target_compile_options(mutex_${standard} PRIVATE ${options_${standard}})

@@ -585,8 +585,8 @@ TEST_F(Cases, case_70_body_is_not_entered_without_the_lock) {
         const auto closed = test::reserve_port();
         hiredis_connection nobody{"redis://127.0.0.1:" + std::to_string(port_of(closed))};
         lock_type away{nobody, "k", {.give_up_after = 30ms}};
-        EXPECT_THROW((std::unique_lock{away, 30ms}), std::system_error);
-        EXPECT_THROW(std::lock_guard{away}, std::system_error);
+        EXPECT_THROW(static_cast<void>(std::unique_lock(away, 30ms)), std::system_error);
+        EXPECT_THROW(const std::lock_guard guard{away}, std::system_error);
     }
     holder.unlock();
 }

@@ -333,9 +333,8 @@ TEST_F(FencingScenarios, the_counter_hashes_with_its_lock_in_a_cluster) {
         all.push_back(std::to_string(n));
     }
     EXPECT_FALSE(admin.command(all).is_error());
-    ASSERT_TRUE(eventually([&] {
-        return admin.command({"CLUSTER", "INFO"}).text().find("cluster_state:ok") != std::string::npos;
-    }));
+    ASSERT_TRUE(eventually(
+        [&] { return admin.command({"CLUSTER", "INFO"}).text().find("cluster_state:ok") != std::string::npos; }));
     for (const std::string key : {"abc", "a{b}c", "a{b", "a}b{c}"}) {
         EXPECT_GT(next_fence(cluster, key), 0U) << key;
     }

@@ -59,7 +59,7 @@ std::vector<int> open_sockets() {
     std::vector<int> found;
     for (const auto& entry : std::filesystem::directory_iterator{"/proc/self/fd"}) {
         const int fd = std::atoi(entry.path().filename().c_str());
-        struct stat info {};
+        struct stat info{};
         if (::fstat(fd, &info) == 0 && S_ISSOCK(info.st_mode)) {
             found.push_back(fd);
         }
@@ -991,7 +991,9 @@ TEST_F(HiredisConnection, ChildThatOnlyExitsDisturbsNothing) {
     for (int n = 0; n < 3; ++n) {
         const auto child = ::fork();
         if (child == 0) {
-            { const hiredis_connection copied_away{server().url_tcp()}; }
+            {
+                const hiredis_connection copied_away{server().url_tcp()};
+            }
             conn.drop();
             ::_exit(0);
         }

@@ -110,9 +110,8 @@ TEST(MutexUrls, connections_can_be_limited) {
     const std::jthread waiter{[&] { const std::lock_guard<mutex> guard{orders}; }};
     for (int i = 0; i < 3; ++i) { // it would have connected between two questions
         asked.command({"CONFIG", "RESETSTAT"});
-        EXPECT_TRUE(eventually([&] {
-            return asked.command({"INFO", "commandstats"}).text().find("cmdstat_zadd") != std::string::npos;
-        }));
+        EXPECT_TRUE(eventually(
+            [&] { return asked.command({"INFO", "commandstats"}).text().find("cmdstat_zadd") != std::string::npos; }));
     }
     EXPECT_NE(asked.command({"INFO", "clients"}).text().find("connected_clients:2\r"), std::string::npos);
     asked.command({"DEL", "orders"});
@@ -200,7 +199,7 @@ TEST(MutexCancel, lets_nobody_in_when_the_owner_unlocks_just_afterwards) {
         for (auto& each : waiters) {
             each = std::jthread{[&] {
                 have_begun.count_down();
-                EXPECT_THROW(std::lock_guard<mutex>{orders}, std::system_error);
+                EXPECT_THROW(const std::lock_guard<mutex> guard{orders}, std::system_error);
             }};
         }
         have_begun.wait();

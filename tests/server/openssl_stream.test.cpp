@@ -62,8 +62,7 @@ public:
     }
 
     /// Sends back everything that it receives. Calls `before` with the number of octets first.
-    static void echo(
-        SSL& with, const std::function<void(int)>& before = [](int) {}) {
+    static void echo(SSL& with, const std::function<void(int)>& before = [](int) {}) {
         std::array<char, 20'000> buffer{};
         for (int count = 0; (count = SSL_read(&with, buffer.data(), buffer.size())) > 0;) {
             before(count);

@@ -234,7 +234,7 @@ TEST_F(SharedConnection, a_forked_child_that_closes_what_it_inherited_keeps_its_
                   lock.unlock();
                   return std::ranges::all_of(files,
                                              [](int fd) {
-                                                 struct stat found {};
+                                                 struct stat found{};
                                                  return ::fstat(fd, &found) == 0 && S_ISCHR(found.st_mode);
                                              })
                              ? 0

@@ -699,7 +699,9 @@ TEST_F(SharedLocks, can_be_taken_again_by_their_owner) {
     multi_lock several{redis, {"k", "other"}, ten_seconds};
     recursive_lock again{several};
     const std::lock_guard outer{again};
-    { const std::lock_guard inner{again}; }
+    {
+        const std::lock_guard inner{again};
+    }
     EXPECT_FALSE((redis_lock{redis, "k"}.try_lock())) << "the inner guard has not released it";
 }
 

@@ -46,11 +46,8 @@ cluster::cluster() {
         admins[0].command({"CLUSTER", "MEET", "127.0.0.1", std::to_string(nodes_[i]->port())});
     }
     for (std::size_t i = masters; i < all; ++i) {
-        must(eventually(
-                 [&] {
-                     return admins[i].command({"CLUSTER", "REPLICATE", ids_[i - masters]}).is_status("OK");
-                 },
-                 std::chrono::seconds{20}),
+        must(eventually([&] { return admins[i].command({"CLUSTER", "REPLICATE", ids_[i - masters]}).is_status("OK"); },
+                        std::chrono::seconds{20}),
              "replicas");
     }
     for (auto& each : admins) {

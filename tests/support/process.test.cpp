@@ -134,10 +134,12 @@ TEST(SignalStorm, InterruptsSystemCalls) {
 }
 
 TEST(SignalStorm, PutsTheOldHandlerBack) {
-    struct sigaction before {};
+    struct sigaction before{};
     ::sigaction(SIGUSR1, nullptr, &before);
-    { const signal_storm storm; }
-    struct sigaction after {};
+    {
+        const signal_storm storm;
+    }
+    struct sigaction after{};
     ::sigaction(SIGUSR1, nullptr, &after);
     EXPECT_EQ(before.sa_handler, after.sa_handler);
 }

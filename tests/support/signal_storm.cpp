@@ -13,7 +13,7 @@ static_assert(decltype(received)::is_always_lock_free); // a handler uses it
 
 signal_storm::signal_storm(std::chrono::milliseconds interval) {
     received = 0;
-    struct sigaction quiet {};
+    struct sigaction quiet{};
     quiet.sa_handler = [](int) { ++received; };
     ::sigaction(SIGUSR1, &quiet, &before_);
     thread_ = std::thread{[this, interval] {
@@ -32,7 +32,7 @@ signal_storm::~signal_storm() {
     stopping_.notify_all();
     thread_.join();
     // A signal that is still pending must not meet the default action, which ends the process.
-    struct sigaction ignore {};
+    struct sigaction ignore{};
     ignore.sa_handler = SIG_IGN;
     ::sigaction(SIGUSR1, &ignore, nullptr);
     ::sigaction(SIGUSR1, &before_, nullptr);

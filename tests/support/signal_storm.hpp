@@ -25,7 +25,7 @@ public:
     std::size_t count() const noexcept;
 
 private:
-    struct sigaction before_ {};
+    struct sigaction before_{};
     pthread_t target_ = ::pthread_self();
     std::mutex mutex_;
     std::condition_variable stopping_;

@@ -1679,9 +1679,9 @@ TEST_F(ClusterWithEpochs, an_epoch_counts_if_the_map_that_knows_it_has_overtaken
 TEST_F(ClusterWithEpochs, a_release_stays_with_its_master_if_a_new_epoch_has_sent_it_after_a_moving_slot) {
     for (auto& each : servers) { // node 4 stays the master of slot 0
         each.answer = [this, is_source = &each == servers.data(), usual = each.answer](const test::resp::argv& words) {
-            return words.back() == "SLOTS" ? "*2\r\n*3\r\n:0\r\n:0\r\n*2\r\n$1\r\nn\r\n:4\r\n"
-                                             "*3\r\n:1\r\n:16383\r\n*2\r\n$1\r\nn\r\n:" +
-                                                 std::to_string(master) + "\r\n"
+            return words.back() == "SLOTS"          ? "*2\r\n*3\r\n:0\r\n:0\r\n*2\r\n$1\r\nn\r\n:4\r\n"
+                                                      "*3\r\n:1\r\n:16383\r\n*2\r\n$1\r\nn\r\n:" +
+                                                          std::to_string(master) + "\r\n"
                    : is_source && words[0] == "DEL" ? "-ASK 7629 n:4\r\n"
                                                     : usual(words);
         };
@@ -1749,8 +1749,8 @@ TEST_F(ClusterAfterRelease, a_node_that_receives_a_slot_and_loses_its_others_has
         each.answer = [&other, is_source = &each == servers.data(),
                        usual = each.answer](const test::resp::argv& words) {
             const auto port = std::to_string(other);
-            return words.back() == "SLOTS" ? "*2\r\n*3\r\n:0\r\n:0\r\n*2\r\n$1\r\nn\r\n:" + port +
-                                                 "\r\n*3\r\n:1\r\n:16383\r\n*2\r\n$1\r\nn\r\n:0\r\n"
+            return words.back() == "SLOTS"          ? "*2\r\n*3\r\n:0\r\n:0\r\n*2\r\n$1\r\nn\r\n:" + port +
+                                                          "\r\n*3\r\n:1\r\n:16383\r\n*2\r\n$1\r\nn\r\n:0\r\n"
                    : is_source && words[0] == "DEL" ? "-ASK 7629 n:" + port + "\r\n"
                                                     : usual(words);
         };

@@ -580,9 +580,7 @@ TEST_F(ConversationFarBehind, an_attempt_does_not_wait_through_one_connection_af
     there.answers.clear();
     there.answer = [](const argv&) { return ""; }; // writes are paused, but logins succeed
     for (int i = 0; i < 3; ++i) {
-        EXPECT_LE(time_taken_by([&] {
-                      expect_failure(ask({"SET", "new"}), errc::unreachable, "no reply in time");
-                  }),
+        EXPECT_LE(time_taken_by([&] { expect_failure(ask({"SET", "new"}), errc::unreachable, "no reply in time"); }),
                   1s);
     }
     EXPECT_FALSE(there.has_heard({"SET", "new"}));

@@ -128,8 +128,8 @@ TEST_F(Socket, sending_to_a_reader_that_does_not_read_ends_at_the_deadline_and_t
 
 // Faults 74 and 75 of other lock libraries: signals made a wait longer, or ended it.
 TEST_F(Socket, case_74_signals_neither_end_a_receive_nor_stretch_it) {
-    struct sigaction action {};
-    struct sigaction before {};
+    struct sigaction action{};
+    struct sigaction before{};
     action.sa_handler = [](int) {};
     ASSERT_EQ(::sigaction(SIGALRM, &action, &before), 0);
     itimerval storm{{0, 2000}, {0, 2000}};
@@ -157,7 +157,9 @@ TEST_F(Socket, a_borrowed_descriptor_stays_open_and_an_own_one_does_not) {
     }
     EXPECT_NE(::fcntl(fd, F_GETFD), -1);
     const int own = ::dup(fd);
-    { const auto it = distlock::detail::socket::owned(own); }
+    {
+        const auto it = distlock::detail::socket::owned(own);
+    }
     EXPECT_EQ(::fcntl(own, F_GETFD), -1);
 }
 

@@ -17,7 +17,7 @@ namespace distlock::detail {
 template <class Fibers>
 class context_events final : public net::execution_context::service {
 public:
-    static inline net::execution_context::id id; // NOLINT(readability-identifier-naming): Asio's
+    static inline net::execution_context::id id; // NOLINT(bugprone-throwing-static-initialization): Asio's
 
     explicit context_events(net::execution_context& of)
         : service{of} {}

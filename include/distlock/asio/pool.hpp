@@ -47,14 +47,13 @@ public:
 
     /// Runs on an io_context or an executor, and leads to the server at this URL: see hiredis_connection. No I/O.
     template <class Where>
-    basic_asio_pool(Where&& where, std::string_view url,
-                    hiredis_options options = detail::defaults<hiredis_options>()) requires
-        std::constructible_from<Conn, std::string_view, hiredis_options>
+    basic_asio_pool(Where&& where, std::string_view url, hiredis_options options = detail::defaults<hiredis_options>())
+        requires std::constructible_from<Conn, std::string_view, hiredis_options>
         : server_{make(where, url, std::move(options))} {}
     /// Sentinels also need the master's name, and a cluster needs an asio_cluster_pool.
     template <class Where>
-    basic_asio_pool(Where&&, detail::mistaken_url,
-                    hiredis_options = {}) requires std::constructible_from<Conn, std::string_view, hiredis_options>
+    basic_asio_pool(Where&&, detail::mistaken_url, hiredis_options = {})
+        requires std::constructible_from<Conn, std::string_view, hiredis_options>
     = delete;
     /// The same for the master that sentinels name: see sentinel_connection.
     template <class Where>
@@ -67,13 +66,13 @@ public:
     /// The same for a cluster that has these nodes, among others: see cluster_connection.
     template <class Where>
     basic_asio_pool(Where&& where, const std::vector<std::string>& nodes,
-                    hiredis_options options = detail::defaults<hiredis_options>()) requires
-        std::constructible_from<Conn, std::vector<std::string>, hiredis_options>
+                    hiredis_options options = detail::defaults<hiredis_options>())
+        requires std::constructible_from<Conn, std::vector<std::string>, hiredis_options>
         : server_{make(where, nodes, std::move(options))} {}
     /// Each node is one URL, with its port.
     template <class Where>
-    basic_asio_pool(Where&&, detail::mistaken_urls, hiredis_options = {}) requires
-        std::constructible_from<Conn, std::vector<std::string>, hiredis_options>
+    basic_asio_pool(Where&&, detail::mistaken_urls, hiredis_options = {})
+        requires std::constructible_from<Conn, std::vector<std::string>, hiredis_options>
     = delete;
 
     /// Returns the watchdog for lock_options::watchdog. It renews leases while they are held, on the same executor.

@@ -79,8 +79,11 @@ private:
             complain("an asio_pool has streams of its own");
         }
         options.streams = std::make_shared<const asio_streams>();
-        if (options.tls && !(options.tls = options.tls->over(options.streams))) {
-            complain("this kind of TLS has no over(), so it cannot run on an event loop");
+        if (options.tls) {
+            options.tls = options.tls->over(options.streams);
+            if (!options.tls) {
+                complain("this kind of TLS has no over(), so it cannot run on an event loop");
+            }
         }
         const auto time_out = std::min<lease_clock::duration>(options.command_timeout, longest_backlog);
         if (exchange<Conn>::is_cluster) { // a release only looks for the next master after it has timed out

@@ -13,7 +13,7 @@
 #include <utility>
 
 // The sanitizers have to be told of each change of the stack.
-#if defined(__has_feature)
+#ifdef __has_feature
 #if __has_feature(address_sanitizer)
 #define DISTLOCK_HAS_ASAN
 #endif

@@ -166,7 +166,7 @@ struct asio_work {
                 };
                 return conclude<Results...>(its, *op, work, others);
             };
-            const std::shared_ptr<waiter> me{new waiter{ask, its->asks_for, its->gives_up_after, limit, its->keys}};
+            const auto me = std::make_shared<waiter>(ask, its->asks_for, its->gives_up_after, limit, its->keys);
             // Owners that can share the lock ask the server at once, and do not wait for each other's answers. Nor does the owner itself
             // wait for its error, because the others wait for the owner.
             if (limit.waits && limit.is_valid() && !limit.shares && !its->is_shared && !its->lock.owns_lock()) {

@@ -12,9 +12,8 @@ namespace distlock::detail {
 template <class Number>
 std::optional<Number> number_in(std::string_view text) noexcept {
     Number number{};
-    const auto* const end = text.data() + text.size();
-    const auto read = std::from_chars(text.data(), end, number);
-    return read.ec == std::errc{} && read.ptr == end ? std::optional{number} : std::nullopt;
+    const auto read = std::from_chars(text.data(), text.data() + text.size(), number);
+    return read.ec == std::errc{} && read.ptr == text.data() + text.size() ? std::optional{number} : std::nullopt;
 }
 
 } // namespace distlock::detail

@@ -58,7 +58,7 @@ inline std::size_t unacknowledged([[maybe_unused]] int fd) noexcept {
 
 /// Returns when a file was last written, which for a Unix socket is when bind(2) has made it; zero if there is no such file.
 inline std::chrono::nanoseconds modified_at(const char* path) noexcept {
-    struct stat file {};
+    struct stat file{};
     ::stat(path, &file);
 #ifdef __APPLE__
     const auto time = file.st_mtimespec;

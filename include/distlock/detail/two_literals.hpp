@@ -24,10 +24,12 @@ struct list_in_double_braces {
 template <class Advice>
 struct two_parts : two_literals<Advice> {
     using two_literals<Advice>::two_literals;
+    // NOLINTBEGIN(modernize-type-traits): mutex.hpp includes this in C++11
     template <std::size_t Size, class Port,
               class = typename std::enable_if<std::is_same<Port, int>::value ||
                                               std::is_same<Port, unsigned short>::value>::type>
     two_parts(const char (&)[Size], Port);
+    // NOLINTEND(modernize-type-traits)
 };
 using mistaken_url = two_parts<struct write_one_url_with_its_port_for_each_server>;
 /// A list of up to five of these. (An initializer_list would also take `{}`, which is a mistake with an error text of its own.)

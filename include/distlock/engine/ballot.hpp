@@ -184,7 +184,9 @@ public:
 
     /// See exchange. Each master gets a share of the time, so that a silent one does not use it all. Also goes on connecting, and returns false
     /// while that is under way: a round ends before a far master is connected, so that master would never join a lease.
-    bool settle_releases(time_point until) requires(exchange<Conn>::settles_releases) {
+    bool settle_releases(time_point until)
+        requires(exchange<Conn>::settles_releases)
+    {
         bool are_settled = true;
         auto left = std::ssize(masters_);
         for (auto& each : masters_) {

@@ -74,9 +74,6 @@ public:
     bool try_lock_until(const wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why);
 
 protected:
-    lockable() = default;
-    ~lockable() = default;
-
     /// To be called by unlock() and release().
     static void note_unlock() noexcept {
         if (auto* const order = per_thread_if_made<lock_order>()) {
@@ -85,6 +82,10 @@ protected:
     }
 
 private:
+    friend Lock;
+    lockable() = default;
+    ~lockable() = default;
+
     Lock& self() noexcept { return static_cast<Lock&>(*this); }
 
     bool lock_in_order(const std::stop_token& stop, std::error_code& ec, std::string* why);
@@ -96,7 +97,7 @@ private:
     template <class... Arguments>
     bool or_throw(const char* operation, std::type_identity_t<member<Arguments...>> acquire,
                   const Arguments&... arguments) {
-        std::error_code ec;
+        std::error_code ec; // NOLINT(misc-const-correctness): `acquire` sets it
         std::string why;
         const bool acquired = (this->*acquire)(arguments..., ec, &why);
         if (ec) {

@@ -11,9 +11,7 @@ namespace distlock::detail {
 
 /// One of our transports, which knows the threads that wait for locks (detail/crowds.hpp). A user's waiting() may mean something else.
 template <class Transport>
-concept knows_its_waiters = requires(Transport& its) {
-    its.waiting().latest_answer;
-};
+concept knows_its_waiters = requires(Transport& its) { its.waiting().latest_answer; };
 
 /// What a lock shares with the other locks on its connection: a queue for each key, and hints about the server. No I/O.
 ///

@@ -296,7 +296,7 @@ public:
         }
         constexpr std::chrono::milliseconds longest{5}; // a connection may be due for its next attempt
         constexpr std::chrono::milliseconds moment{1};  // a wait for streams does not notice other threads' calls
-        borrower& first = *which.front();
+        const borrower& first = *which.front();
         std::vector<stream*> watched;
         const stream_source* source = nullptr;
         std::vector<bool> leads;

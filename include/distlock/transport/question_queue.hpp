@@ -380,6 +380,7 @@ private:
         return abandoned_ >= many && !asked_.empty();
     }
 
+    // NOLINTNEXTLINE(performance-unnecessary-value-param): it takes the caller's handle and lets go of it
     void settle(handle which, std::optional<errc> failure, const words& why) noexcept {
         which->settle(failure, why, monitor_);
         which->was_freed.store(true, std::memory_order_release);

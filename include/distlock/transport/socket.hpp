@@ -156,7 +156,7 @@ private:
     /// Identifies what the descriptor refers to now. A forked child may have closed the sockets that it inherited, and use their numbers for files of
     /// its own.
     identity node() const noexcept {
-        struct stat found {};
+        struct stat found{};
         return ::fstat(fd_, &found) == 0 ? identity{found.st_dev, found.st_ino} : identity{};
     }
 

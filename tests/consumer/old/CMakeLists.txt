@@ -1,11 +1,7 @@
 # SPDX-License-Identifier: MIT
 #
 # A user's project that is only configured. GETS_IT is the command with which it gets distlock.
-if(CMAKE_MAJOR_VERSION LESS 4)
-    cmake_minimum_required(VERSION 3.1)
-else()
-    cmake_minimum_required(VERSION 3.5) # the oldest that it knows
-endif()
+cmake_minimum_required(VERSION 3.5) # the oldest policies that CMake 4 has
 project(old LANGUAGES CXX)
 
 set(BUILD_SHARED_LIBS ON)

@@ -74,8 +74,7 @@ inline std::string joined(std::initializer_list<std::string_view> parts) {
 /// Formats a word from the client for an error text: cut off at a NUL or after `most` characters, without line breaks.
 inline std::string shown(std::string_view word, std::size_t most = 128) {
     std::string text{word.substr(0, std::min(word.find('\0'), most))};
-    std::ranges::replace_if(
-        text, [](char c) { return c == '\r' || c == '\n'; }, ' ');
+    std::ranges::replace_if(text, [](char c) { return c == '\r' || c == '\n'; }, ' ');
     return text;
 }
 

@@ -98,8 +98,7 @@ void push_reply(lua_State* lua, const reply& from) {
 
 std::string one_line(std::string_view text) {
     std::string line{text};
-    std::ranges::replace_if(
-        line, [](char c) { return c == '\r' || c == '\n'; }, ' ');
+    std::ranges::replace_if(line, [](char c) { return c == '\r' || c == '\n'; }, ' ');
     return line;
 }
 

@@ -75,8 +75,7 @@ reply server::run(session& from, arguments argv) {
         }
         std::string text =
             joined({"ERR unknown command '", shown(argv[0], 128), "', with args beginning with: ", words});
-        std::ranges::replace_if(
-            text, [](char c) { return c == '\r' || c == '\n'; }, ' ');
+        std::ranges::replace_if(text, [](char c) { return c == '\r' || c == '\n'; }, ' ');
         return reply::error(std::move(text));
     }
     if (!found->fits(argv.size())) {

@@ -131,8 +131,8 @@ private:
         }
         me_.waits_since.reset();
         if (me_.where().tells()) {
-            me_.where().tell(me_.name(), got ? "has it, token " + std::string{lock_->token().substr(0, 8)} +
-                                                   ", number " + (fenced_ ? std::to_string(lock_->fence()) : "0")
+            me_.where().tell(me_.name(), got  ? "has it, token " + std::string{lock_->token().substr(0, 8)} +
+                                                    ", number " + (fenced_ ? std::to_string(lock_->fence()) : "0")
                                          : ec ? "failed: " + lock_->last_error()
                                               : "found it busy");
         }

@@ -275,11 +275,7 @@ result run_shared_locks(parameters drawn, bool tells) {
                                .give_up_after = 3s};
     site* const only[] = {&to};
     auto out = run_lives(
-        where, only,
-        [&](client& me) {
-            shared_life<Wire>{me, to, checks, options}.live();
-        },
-        [&] { checks.check(); });
+        where, only, [&](client& me) { shared_life<Wire>{me, to, checks, options}.live(); }, [&] { checks.check(); });
     out.grants = checks.grants();
     try {
         if (!out.violation) {
