@@ -224,6 +224,24 @@ TEST_F(Ballot, is_more_patient_if_only_a_slow_master_can_outvote_an_old_key) {
     }
 }
 
+// In a process with several waiters a far master is always answering somebody. They would keep their votes from nearer clients.
+TEST_F(Ballot, beside_an_old_key_waits_no_longer_than_its_patience_for_a_master_that_keeps_answering) {
+    std::array<busy_master, 3> all;
+    const auto shared = waiting(patience);
+    detail::ballot<busy_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, shared};
+    all[2].answers_until = manual_clock::start() + 1h;
+    for (const auto expected : {patience, patience, 500ms, 500ms}) {
+        all[0].answers(ok);
+        all[1].answers(reply::integer(-7));
+        all[2].answers(ok, 700ms);
+        const auto begun = manual_clock::now();
+        over.ask(acquire, begun + 10s, ec);
+        EXPECT_EQ(manual_clock::now() - begun, expected);
+        manual_clock::advance(1s);
+    }
+    EXPECT_EQ(over.obstacle(), -7) << "so it lets others go first";
+}
+
 TEST_F(Ballot, does_not_take_a_master_that_refuses_for_a_slow_one) {
     std::array<busy_master, 3> all;
     all[0].answers(ok);
@@ -589,8 +607,9 @@ TEST_F(Ballot, shares_its_obstacle_with_the_other_waiters_for_that_key_until_it_
     ballot_type second{masters, shared};
     ballot_type elsewhere{masters, shared};
     const auto vote = [&](ballot_type& who, std::string_view key, const reply& at_b) {
+        const protocol::redlock its{key, {}}; // the command refers to its side key
         protocol::command question;
-        protocol::redlock{key, {}}.acquire_in_turn(question, key, "token", 10s, {"name"});
+        its.acquire_in_turn(question, key, "token", 10s, {"name"});
         a.answers(busy);
         b.answers(at_b);
         who.ask(question, manual_clock::now() + 1s, ec);
@@ -619,6 +638,28 @@ TEST_F(Ballot, stays_blocked_if_a_round_is_lost_before_the_slow_master_is_due) {
         manual_clock::advance(100ms);
     }
     EXPECT_EQ(ballot->obstacle(), -7);
+}
+
+// Otherwise two sites take turns: without a place they split the votes, and with one they do not wait for their far master.
+TEST_F(Ballot, waits_for_a_slow_master_beside_an_old_key_even_after_a_rival_has_had_that_vote) {
+    const auto shared = waiting(patience);
+    ballot.emplace(masters, shared);
+    shared->prolong(manual_clock::now());
+    const auto vote = [&](std::int64_t at_b, const reply& at_c, lease_clock::duration delay) {
+        a.answers(ok);
+        b.answers(reply::integer(at_b));
+        c.answers(at_c, delay);
+        const auto took = time_for(acquire);
+        manual_clock::advance(1s);
+        return took;
+    };
+    vote(-7, ok, 150ms);
+    vote(-7, ok, 150ms);
+    vote(-7, reply::integer(-8), 150ms);
+    EXPECT_EQ(ballot->obstacle(), 0) << "all have answered, so it keeps its place";
+    EXPECT_EQ(vote(-7, ok, 150ms), 150ms);
+    EXPECT_EQ(answer, ok);
+    EXPECT_EQ(vote(-9, ok, 150ms), patience) << "a new key may be the vote of a rival, who needs ours";
 }
 
 TEST_F(Ballot, restores_a_lost_key_for_twice_its_patience_and_then_extends_it) {

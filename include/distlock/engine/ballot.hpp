@@ -272,9 +272,12 @@ private:
         const bool is_answered = answers >= votes_.needed() && !protocol::redlock::keeps(*command_);
         const auto longest = is_answered ? begun_ + lease_clock::duration{of_quorum_->usual()} : time_point::max();
         if (one.is_asked()) {
-            // Giving up early helps no rival if an old key is in the way, or if we have a quorum of votes already.
-            const bool is_needed = hears_out() || command_->is(protocol::redlock::confirm_script);
-            return is_needed ? one.answers_by() : std::min(longest, one.answers_by());
+            if (command_->is(protocol::redlock::confirm_script)) { // we have a quorum, so giving up helps no rival
+                return one.answers_by();
+            }
+            // Only this master can outvote an old key. But if it is too slow even for a grown patience, nearer clients should go first.
+            const bool meets_old_key = is_answered && (hears_out() || votes_.name_key(obstacle_));
+            return std::min(meets_old_key ? begun_ + patience_ : longest, one.answers_by());
         }
         if (is_answered && one.waited_for() >= patience_) { // it is probably down
             return {};

@@ -83,6 +83,14 @@ public:
         });
     }
 
+    /// True if a master has voted against an acquire because it has the key with this number, which is negative.
+    bool name_key(std::int64_t number) const noexcept {
+        return number < 0 &&
+               std::ranges::any_of(
+                   all,
+                   [number](const vote& each) { return each.is == vote::state::no && each.answer.is_integer(number); });
+    }
+
     /// After an acquire that has failed: if we cannot win because some masters do not answer and another one has a key, returns the number by which
     /// that master names it; otherwise 0. Of several such keys, `known` is preferred. `open` masters may still answer.
     std::int64_t obstacle(std::int64_t known, std::size_t open) const noexcept {
