@@ -224,6 +224,26 @@ TEST_F(Ballot, is_more_patient_if_only_a_slow_master_can_outvote_an_old_key) {
     }
 }
 
+// A waiter with an obstacle has no place at the near master. So while others keep locking, it never gets that vote.
+TEST_F(Ballot, grows_patient_beside_an_old_key_even_if_a_rival_has_the_near_master) {
+    std::array<busy_master, 3> all;
+    const auto shared = waiting(patience);
+    detail::ballot<busy_master, manual_clock> over{std::array{&all[0], &all[1], &all[2]}, shared};
+    const auto patience_after_a_round = [&](const reply& near) {
+        all[0].answers(reply::integer(-7));
+        all[1].answers(near);
+        all[2].answers(ok, 150ms);
+        over.ask(acquire, manual_clock::now() + 10s, ec);
+        manual_clock::advance(2 * patience);
+        return shared->at(manual_clock::now());
+    };
+    all[2].answers_until = manual_clock::start() - 1ms;
+    patience_after_a_round(ok);
+    EXPECT_EQ(patience_after_a_round(ok), patience);
+    all[2].answers_until = manual_clock::now();
+    EXPECT_EQ(patience_after_a_round(reply::integer(-8)), 500ms);
+}
+
 // In a process with several waiters a far master is always answering somebody. They would keep their votes from nearer clients.
 TEST_F(Ballot, beside_an_old_key_waits_no_longer_than_its_patience_for_a_master_that_keeps_answering) {
     std::array<busy_master, 3> all;
@@ -599,6 +619,20 @@ TEST_F(Ballot, is_blocked_once_the_same_key_has_been_in_its_way_for_twice_its_pa
     EXPECT_FALSE(is_blocked_after(0s, busy, 7)) << "the third master is back, and only slower than the others";
     c.is_down = true;
     EXPECT_FALSE(is_blocked_after(0s, ok, 8));
+}
+
+TEST_F(Ballot, does_not_begin_again_for_a_rivals_vote_while_the_old_keys_master_is_kept_for_another) {
+    const auto obstacle_after = [&](const reply& at_a, const reply& at_b) {
+        a.answers(at_a);
+        b.answers(at_b);
+        time_for(acquire);
+        manual_clock::advance(patience);
+        return ballot->obstacle();
+    };
+    c.is_down = true;
+    EXPECT_EQ(obstacle_after(ok, reply::integer(-7)), 0);
+    EXPECT_EQ(obstacle_after(reply::integer(-8), busy), 0);
+    EXPECT_EQ(obstacle_after(ok, reply::integer(-7)), -7);
 }
 
 TEST_F(Ballot, shares_its_obstacle_with_the_other_waiters_for_that_key_until_it_is_gone) {

@@ -276,7 +276,7 @@ private:
                 return one.answers_by();
             }
             // Only this master can outvote an old key. But if it is too slow even for a grown patience, nearer clients should go first.
-            const bool meets_old_key = is_answered && (hears_out() || votes_.name_key(obstacle_));
+            const bool meets_old_key = is_answered && (hears_out() || votes_.with_key(obstacle_) != nullptr);
             return std::min(meets_old_key ? begun_ + patience_ : longest, one.answers_by());
         }
         if (is_answered && one.waited_for() >= patience_) { // it is probably down
@@ -357,8 +357,8 @@ private:
         if (protocol::redlock::grants(*command_)) {
             note_obstacle();
         }
-        // Only the slow masters can outvote an old key.
-        if (hears_out() && yes + slow_masters(obstacle_since_) >= votes_.needed()) {
+        // Only the slow masters can outvote an old key. Other keys count as votes, because their owners come and go.
+        if (hears_out() && votes_.without_key(obstacle_) + slow_masters(obstacle_since_) >= votes_.needed()) {
             of_quorum_->prolong(begun_ + took);
         }
         table_ = yes >= votes_.needed() ? std::string{}
@@ -391,11 +391,15 @@ private:
     void note_obstacle() noexcept {
         const bool was_blocked = is_blocked_;
         const auto found = votes_.obstacle(obstacle_, open(looked_at_));
+        if (!was_blocked && found != obstacle_ && obstacle_at_ != nullptr && obstacle_at_->hides_key()) {
+            return; // the key may still be there, and what we have found is likely a rival's vote
+        }
         if (found != 0 && found != obstacle_) {
             obstacle_ = found;
             obstacle_since_ = looked_at_;
             is_blocked_ = false;
         }
+        obstacle_at_ = votes_.with_key(obstacle_);
         // We stay blocked if the patience grows.
         is_blocked_ = found != 0 && (is_blocked_ || looked_at_ - obstacle_since_ >= 2 * patience_);
         if (is_blocked_ || was_blocked) {
@@ -427,6 +431,7 @@ private:
     bool is_blocked_ = false;
     std::size_t key_ = 0;       // the hash of the lock's key
     std::int64_t obstacle_ = 0; // see votes
+    const vote* obstacle_at_ = nullptr;
     time_point obstacle_since_{};
     std::string table_;
 };

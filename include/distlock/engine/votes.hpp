@@ -36,6 +36,12 @@ struct vote {
     std::string why{};     ///< the reason for a refusal or a missing answer
     bool may_hold = false; ///< it may hold our lock: it has answered no release since the last acquire
 
+    bool names_key(std::int64_t number) const noexcept {
+        return is == state::no && number < 0 && answer.is_integer(number);
+    }
+    /// True if it has not said which key it has, because another waiter is next.
+    bool hides_key() const noexcept { return is == state::no && answer.is_nil(); }
+
     void become(state what, std::string_view reason = {}) {
         is = what;
         why = std::string{reason};
@@ -83,12 +89,15 @@ public:
         });
     }
 
-    /// True if a master has voted against an acquire because it has the key with this number, which is negative.
-    bool name_key(std::int64_t number) const noexcept {
-        return number < 0 &&
-               std::ranges::any_of(
-                   all,
-                   [number](const vote& each) { return each.is == vote::state::no && each.answer.is_integer(number); });
+    /// Returns the first master that has voted against an acquire because it has the key with this number, or null.
+    const vote* with_key(std::int64_t number) const noexcept {
+        const auto found = std::ranges::find_if(all, [number](const vote& each) { return each.names_key(number); });
+        return found != all.end() ? &*found : nullptr;
+    }
+    /// Returns how many masters have answered an acquire without naming this key.
+    std::size_t without_key(std::int64_t number) const noexcept {
+        const auto with = std::ranges::count_if(all, [number](const vote& each) { return each.names_key(number); });
+        return count(vote::state::yes) + count(vote::state::no) - static_cast<std::size_t>(with);
     }
 
     /// After an acquire that has failed: if we cannot win because some masters do not answer and another one has a key, returns the number by which
