@@ -635,6 +635,26 @@ TEST_F(Ballot, does_not_begin_again_for_a_rivals_vote_while_the_old_keys_master_
     EXPECT_EQ(obstacle_after(ok, reply::integer(-7)), -7);
 }
 
+// Otherwise two waiters that could both win take each other's votes for obstacles. Then neither has a place, and they split the votes for good.
+TEST_F(Ballot, counts_a_second_key_against_its_chances_only_if_it_finds_it_twice_in_a_row) {
+    std::array<fake_master, 5> all;
+    ballot_type over{std::array{&all[0], &all[1], &all[2], &all[3], &all[4]}, waiting(patience)};
+    const auto obstacle_after = [&](int second) {
+        all[0].answers(reply::integer(-7));
+        all[1].answers(reply::integer(-second));
+        all[2].answers(ok);
+        all[3].answers(ok);
+        over.ask(acquire, manual_clock::now() + 10s, ec);
+        manual_clock::advance(2 * patience);
+        return over.obstacle();
+    };
+    all[4].is_down = true;
+    EXPECT_EQ(obstacle_after(8), 0);
+    EXPECT_EQ(obstacle_after(9), 0);
+    EXPECT_EQ(obstacle_after(9), -7);
+    EXPECT_EQ(obstacle_after(10), 0);
+}
+
 TEST_F(Ballot, shares_its_obstacle_with_the_other_waiters_for_that_key_until_it_is_gone) {
     const auto shared = waiting(patience);
     ballot_type first{masters, shared};

@@ -391,6 +391,7 @@ private:
     void note_obstacle() noexcept {
         const bool was_blocked = is_blocked_;
         const auto found = votes_.obstacle(obstacle_, open(looked_at_));
+        votes_.remember_keys();
         if (!was_blocked && found != obstacle_ && obstacle_at_ != nullptr && obstacle_at_->hides_key()) {
             return; // the key may still be there, and what we have found is likely a rival's vote
         }

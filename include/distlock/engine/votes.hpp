@@ -33,8 +33,9 @@ struct vote {
     };
     state is = state::no_answer;
     reply answer{};
-    std::string why{};     ///< the reason for a refusal or a missing answer
-    bool may_hold = false; ///< it may hold our lock: it has answered no release since the last acquire
+    std::string why{};            ///< the reason for a refusal or a missing answer
+    bool may_hold = false;        ///< it may hold our lock: it has answered no release since the last acquire
+    std::int64_t earlier_key = 0; ///< the last key that it has named before this round, unless it was free since
 
     bool names_key(std::int64_t number) const noexcept {
         return is == state::no && number < 0 && answer.is_integer(number);
@@ -106,13 +107,24 @@ public:
         const auto answers = count(vote::state::yes) + count(vote::state::no) + open;
         std::size_t taken = 0;
         std::int64_t found = 0;
+        const bool is_still_there = with_key(known) != nullptr;
         for (const auto& each : all) {
             if (each.is == vote::state::no && each.answer.is_integer()) {
-                ++taken;
+                // A new key beside the known one is likely a rival's vote, and soon gone.
+                taken += !is_still_there || each.names_key(known) || each.names_key(each.earlier_key) ? 1U : 0U;
                 found = found == 0 || each.answer.is_integer(known) ? each.answer.as_integer() : found;
             }
         }
         return answers < size() && answers - taken < needed() && !is_held() ? found : 0;
+    }
+
+    /// To be called after obstacle(), for the next one.
+    void remember_keys() noexcept {
+        for (auto& each : all) {
+            if (each.is == vote::state::yes || (each.is == vote::state::no && each.answer.is_integer())) {
+                each.earlier_key = each.is == vote::state::yes ? 0 : each.answer.as_integer();
+            }
+        }
     }
 
     /// Returns the common reply to `asked`, or the largest one if the replies are numbers. Sets `ec` if the masters have come to no
