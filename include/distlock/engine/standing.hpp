@@ -7,6 +7,7 @@
 #include "distlock/reply.hpp"
 
 #include <chrono>
+#include <cstdint>
 #include <optional>
 #include <utility>
 
@@ -24,14 +25,22 @@ public:
     /// Called when a question got no answer. Returns false if we have to go to the back. That only wastes a turn if the answer may have
     /// been a grant. One may be bad luck, but two waiters that lose each grant would call each other for ever.
     bool keeps_place_without_answer() noexcept {
-        return !may_be_granted_ || keeps_place_unless(std::exchange(has_lost_a_turn_, true));
+        lost_behind_ = !may_be_granted_ && place_ ? place_->behind : 0;
+        return !may_be_granted_ || keeps_place_after_lost_turn();
+    }
+    /// The same, but called with the next answer that gives us a place. Only that tells a waiter that has heard no call whether it was its turn: it
+    /// was next, and the lock has changed hands since.
+    bool keeps_place_in_hindsight(const reply& busy) noexcept {
+        const auto behind = std::exchange(lost_behind_, 0);
+        return behind == 0 || behind == protocol::queued::holders_ahead(busy) || keeps_place_after_lost_turn();
     }
 
     /// Called with each answer that gives us a place. Returns false if we have to go to the back: we were away for longer than any place or call
     /// lasts, twice in a row.
     bool keeps_place_after(const reply& busy, bool has_missed_a_call, lease_clock::time_point now) noexcept {
         may_be_granted_ = protocol::queued::gives_way(busy);
-        const auto last = std::exchange(place_, place{now, protocol::queued::ask_again_in(busy)});
+        const auto last = std::exchange(
+            place_, place{now, protocol::queued::ask_again_in(busy), protocol::queued::holders_ahead(busy)});
         if (!last) {
             return true;
         }
@@ -50,8 +59,10 @@ private:
     struct place {
         lease_clock::time_point given_at;
         std::chrono::milliseconds pause; ///< after which we were to ask again
+        std::int64_t behind;             ///< see protocol::queued::holders_ahead()
     };
 
+    bool keeps_place_after_lost_turn() noexcept { return keeps_place_unless(std::exchange(has_lost_a_turn_, true)); }
     bool keeps_place_unless(bool has_happened_before) noexcept {
         if (has_happened_before) {
             place_.reset();
@@ -62,6 +73,7 @@ private:
     std::optional<place> place_; // by the last answer that gave us one
     bool may_be_granted_ = true; // the next question: our turn has come, or no answer has said that we have to wait
     bool has_lost_a_turn_ = false;
+    std::int64_t lost_behind_ = 0;                   // place::behind, from a lost answer until the next one
     std::optional<lease_clock::time_point> back_at_; // after the last absence, until that is forgiven
 };
 

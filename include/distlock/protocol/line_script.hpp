@@ -20,6 +20,7 @@ namespace distlock::protocol {
 // If KEYS contain fencing counters, the last argument is "fenced". A release, and readers that ask or extend, bring no counters.
 //
 // ask      {1, fence or 0}: we hold all locks. {0, ms, i}: the i-th lock is busy. Wait for a call there for up to `ms`, then ask again.
+//          {0, ms, i, hash}: the same, but we are next. The hash changes when the lock changes hands.
 //          {0, ms, 1, 'gap'}: it is our turn, but the lock stays free for `ms`, for clients that poll.
 // extend   1: extended, 0: the lease has expired, -1: somebody else holds the lock. With several locks: all are extended, or none.
 // adopt    {its remaining ms, fence or 0}: the lease lasts for the ttl at least. 0 and -1 as for extend.
@@ -223,6 +224,13 @@ local function take_back()
   end
 end
 
+-- For the first in the line. If it loses an answer, the next one tells it whether its turn has come and gone meanwhile.
+local function hash_of_holders()
+  local all = holders == alone and {call('get', lock) or ''} or call('zrange', lock, 0, -1)
+  table.sort(all) -- renewals change their order
+  return tonumber(redis.sha1hex(table.concat(all)):sub(1, 12), 16)
+end
+
 local limit, waited, responds = tonumber(ARGV[4]), tonumber(ARGV[5]), tonumber(ARGV[6])
 -- Without a place, we still go before those who began to wait after us.
 local function is_ahead(who) return who and (waited >= -1 or tonumber(call('zscore', waiting, who)) <= us + waited) end
@@ -249,7 +257,7 @@ for i = 1, #KEYS, step do
   end
   if yields or must_wait() then
     -- The last in the line asks five times a second, for all: everybody who asks also calls the first. The others ask once a second.
-    local pause, last
+    local pause, last, first, hash
     local function stay(time)
       pause = time
       call('hset', asked, token, now + time + responds + 250 .. ' ' .. limit .. ' ' .. responds)
@@ -277,14 +285,16 @@ for i = 1, #KEYS, step do
         leave(token)
         if not is_gap then admit() end -- those behind us may enter where we could not
       else
+        first = waiter(0) == token
+        if first and (holders == alone or holders <= math.min(limit, 100)) then hash = hash_of_holders() end
         -- If we ask too late, others take the locks that we have, or join the holders ahead of us. So leave more time for late packets then.
-        if i > 1 or holders < alone and waiter(0) == token then
+        if i > 1 or holders < alone and first then
           stay(1000)
           pause = last and 200 or 600
         end
         -- The first and the last also ask when the next lease ends. Beside clients that wake nobody they poll: at uneven intervals,
         -- which grow slowly while the same client keeps the lock.
-        if last or waiter(0) == token then
+        if last or first then
           local left = call('pttl', lock)
           if holders < alone then
             local soonest = call('zrange', lock, 0, 0, 'withscores')
@@ -292,7 +302,7 @@ for i = 1, #KEYS, step do
             -- If that makes no room for us, there is no hurry. Readers with a min_hold can leave hundreds of leases a second.
             if holders > limit then left = math.max(left, 24) end
             -- Nobody calls when a min_hold ends, and an idle server ends a BLPOP up to 100 ms late. The client sleeps short pauses itself.
-            if (soonest[1] or ''):find('^released') and waiter(0) == token then pause = math.min(pause, math.max(left - 100, 25)) end
+            if (soonest[1] or ''):find('^released') and first then pause = math.min(pause, math.max(left - 100, 25)) end
           end
           local at = overtaken_at(left)
           if at > 0 then pause = math.min(pause, 10 + now % 11 + math.floor(math.abs(now - at) / 4000)) end
@@ -301,9 +311,9 @@ for i = 1, #KEYS, step do
         -- An old call is of no use any more. If the server refuses this key, nobody can be woken, and everybody has to ask often.
         if type(pcall_('del', waiting .. '.' .. token)) == 'table' then pause = math.min(pause, 100) end
         -- During the min_hold of an exclusive lock nobody else can leave, so the first in the line sleeps all of it by its own clock.
-        if held == 'released' and waiter(0) == token then ring(token, pause) end
+        if held == 'released' and first then ring(token, pause) end
       end
-      return {0, pause or 1000, (i - 1) / step + 1}
+      return {0, pause or 1000, (i - 1) / step + 1, hash}
     end
   end
   -- If we were called, others may join us now. (Who releases an exclusive lock hands it over as one, also to a reader.) Our own
@@ -333,6 +343,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "3d1b63d4a97036be00fcd44fba1be2f65331243c"};
+inline constexpr script line_script{line_text.text(), "3c52c9bba9a4ecca2d3bfcafcc7a3e0b93bbf5c8"};
 
 } // namespace distlock::protocol

@@ -2,6 +2,7 @@
 #include "simulation/line/random_clients.hpp"
 
 #include "distlock/protocol/command.hpp"
+#include "distlock/protocol/queued.hpp"
 #include "distlock/protocol/side_key.hpp"
 #include "simulation/line/model.hpp"
 
@@ -225,9 +226,10 @@ private:
                 if (lock.is_overtaken() && got.is_array()) {
                     pause = std::min(*pause, std::max<std::int64_t>(got.elements().at(1).as_integer(), 10));
                 }
+                const auto hash = lock.is_next(q) ? ' ' + std::to_string(protocol::queued::holders_ahead(got)) : "";
                 expect("ask", shown(got),
                        "[0 " + std::to_string(*pause) + ' ' + std::to_string(i + 1) +
-                           (lock.gives_way() ? " gap ]" : " ]"));
+                           (lock.gives_way() ? " gap" : hash) + " ]");
                 who.asked = step_;
                 who.called = 0;
                 who.alive = now_ / 1000 + *pause + q.responds;
