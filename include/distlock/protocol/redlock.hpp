@@ -36,8 +36,9 @@ public:
     // ARGV[2] the ttl in ms, ARGV[3] the name under which we wait, ARGV[4] our rank, or -1 if we do not wait, ARGV[5] how long to keep our place in ms,
     // ARGV[6] 1 if fenced, ARGV[7] our obstacle, if we have one.
     // Returns the same as SET or, if fenced, the highest number that this master knows, not below its time in us. If another owner has the key,
-    // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters. But a waiter who is
-    // not next gets nil, so that it can ask less often, unless it or the next one has an obstacle ('!' in KEYS[3]).
+    // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters. All readers and permits
+    // count as one owner. But a waiter who is not next gets nil, so that it can ask less often, unless it or the next one has an
+    // obstacle ('!' in KEYS[3]).
     // Each attempt has a new token. So a master that has ours already has been asked under another name. A key that is neither a string
     // nor a sorted set (of readers or permits) is no lock, so that master returns WRONGTYPE.
     // No client can be woken here, so waiters poll. But the lock is kept for the waiter with the highest rank, as long as it asks often enough.
@@ -51,7 +52,7 @@ end
 local time = ARGV[6] == '1' and redis.call('time')
 local function holder()
   local held = redis.pcall('get', KEYS[1])
-  return type(held) == 'string' and -tonumber(redis.sha1hex(held):sub(1, 12), 16)
+  return held and -tonumber(redis.sha1hex(type(held) == 'string' and held or 'shared'):sub(1, 12), 16)
 end
 local mine = tonumber(ARGV[4])
 if ARGV[7] and holder() ~= tonumber(ARGV[7]) then mine = -1 end
@@ -73,7 +74,7 @@ end
 if first then redis.call('del', KEYS[3]) end
 if ARGV[6] ~= '1' then return redis.status_reply('OK') end
 return math.max(time[1] * 1000000 + time[2], last))",
-                                                   "d5ef4f6197febc25b02123dc17d6ab45d11c9277"};
+                                                   "fafc3d18d33f097faf7ab4330cf9f91958c47e58"};
 
     /// A waiting client, as the masters see it.
     struct waiter {

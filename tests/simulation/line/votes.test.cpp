@@ -13,6 +13,7 @@
 #include <chrono>
 #include <cstdint>
 #include <string_view>
+#include <vector>
 
 namespace distlock::simulation {
 namespace {
@@ -136,6 +137,16 @@ TEST_F(Votes, a_place_is_kept_for_a_moment_only) {
     give_back("a1", "a", 2);
     redis.advance(301'000);
     EXPECT_TRUE(ask("b1", "b", 1));
+}
+
+TEST_F(Votes, the_key_of_readers_can_be_an_obstacle_too) {
+    redis.execute(client, std::vector<std::string_view>{"ZADD", "k", "1", "reader"});
+    const auto by_readers = answer_to("a1", "a", does_not_wait);
+    ASSERT_TRUE(by_readers.is_integer());
+    EXPECT_EQ(lock.acquired(by_readers), protocol::verdict::busy);
+    EXPECT_EQ(answer_to("a2", "a", 9, by_readers.as_integer()), by_readers);
+    redis.execute(client, std::vector<std::string_view>{"DEL", "k"});
+    EXPECT_FALSE(ask("b1", "b", 1)) << "a is next";
 }
 
 TEST_F(Votes, a_waiter_with_an_obstacle_is_next_only_where_that_key_is) {
