@@ -96,18 +96,6 @@ TEST_F(Votes, tell_a_lock_that_another_owner_holds_from_one_that_nobody_has_a_qu
     EXPECT_FALSE(of({yes(), held(7), silent()}).is_held());
 }
 
-TEST_F(Votes, name_the_key_that_keeps_us_from_a_quorum_only_if_a_master_is_missing) {
-    const auto held = [](int by) { return no(reply::integer(-by)); };
-    EXPECT_EQ(of({yes(), held(7), silent()}).obstacle(0, 0), -7);
-    EXPECT_EQ(of({no(), held(7), refused()}).obstacle(0, 0), -7);
-    EXPECT_EQ(of({held(8), held(7), silent()}).obstacle(0, 0), -8);
-    EXPECT_EQ(of({held(8), held(7), silent()}).obstacle(-7, 0), -7);
-    EXPECT_EQ(of({yes(), held(7), held(8)}).obstacle(-7, 0), 0) << "all have answered";
-    EXPECT_EQ(of({held(8), held(7), asked()}).obstacle(-7, 1), 0) << "the third may only be farther away";
-    EXPECT_EQ(of({held(7), held(7), silent()}).obstacle(-7, 0), 0) << "that is an owner";
-    EXPECT_EQ(of({yes(), no(), no(), held(7), silent()}).obstacle(-7, 0), 0) << "three are left";
-}
-
 TEST_F(Votes, without_a_result_are_unknown_or_were_never_sent) {
     merged(acquire, of({yes(), silent(), silent()}));
     EXPECT_EQ(ec, errc::unknown_outcome);

@@ -6,6 +6,7 @@
 #include "distlock/detail/exchange_time.hpp"
 #include "distlock/detail/limits.hpp"
 #include "distlock/engine/exchange.hpp"
+#include "distlock/engine/old_keys.hpp"
 #include "distlock/engine/quorum_patience.hpp"
 #include "distlock/engine/voter.hpp"
 #include "distlock/engine/votes.hpp"
@@ -93,7 +94,8 @@ public:
         begun_ = Clock::now();
         stage_ = stage::voting;
         if (command.is(protocol::redlock::acquire_in_turn_script)) {
-            take_over_obstacle(command.argv()[3]);
+            key_ = std::hash<std::string_view>{}(command.argv()[3]);
+            obstacle_ = obstacle(); // or each thread would keep the lock idle in turn, while it finds out the same
         }
         set_patience(of_quorum_->at(begun_));
         const auto others = std::ranges::count_if(masters_, [](auto& each) { return !each.wants_rest(); });
@@ -169,7 +171,7 @@ public:
     /// If we cannot win because some masters do not answer, and another one has had the same key for twice the patience, returns the hash of that
     /// key; otherwise 0. A rival would have given its vote back by now. Clients that reach more masters than we do may still be able to win.
     /// It is enough if another ballot of the quorum has found that out for our key.
-    std::int64_t obstacle() const noexcept { return is_blocked_ ? obstacle_ : of_quorum_->obstacle_at(key_); }
+    std::int64_t obstacle() const noexcept { return obstacle_ != 0 ? obstacle_ : of_quorum_->obstacle_at(key_); }
 
     /// The masters' connections can send a release again if necessary.
     static constexpr bool can_hand_over = voter<Conn, Clock>::entrusts;
@@ -250,7 +252,8 @@ private:
 
     /// A waiter with an obstacle hears out a round that it has lost: only then does it know whether the obstacle still keeps it from a quorum.
     bool hears_out() const noexcept {
-        return is_blocked_ && protocol::redlock::grants(*command_) && votes_.count(vote::state::yes) < votes_.needed();
+        return obstacle_ != 0 && protocol::redlock::grants(*command_) &&
+               votes_.count(vote::state::yes) < votes_.needed();
     }
     bool is_decided(std::size_t open) const noexcept {
         return hears_out() ? open == 0 : votes_.is_decided(*command_, open);
@@ -276,7 +279,7 @@ private:
                 return one.answers_by();
             }
             // Only this master can outvote an old key. But if it is too slow even for a grown patience, nearer clients should go first.
-            const bool meets_old_key = is_answered && (hears_out() || votes_.with_key(obstacle_) != nullptr);
+            const bool meets_old_key = is_answered && (hears_out() || old_keys_.are_met(votes_));
             return std::min(meets_old_key ? begun_ + patience_ : longest, one.answers_by());
         }
         if (is_answered && one.waited_for() >= patience_) { // it is probably down
@@ -358,7 +361,8 @@ private:
             note_obstacle();
         }
         // Only the slow masters can outvote an old key. Other keys count as votes, because their owners come and go.
-        if (hears_out() && votes_.without_key(obstacle_) + slow_masters(obstacle_since_) >= votes_.needed()) {
+        if (hears_out() && votes_.without_key(obstacle_) + slow_masters(std::min(old_keys_.since(obstacle_), begun_)) >=
+                               votes_.needed()) {
             of_quorum_->prolong(begun_ + took);
         }
         table_ = yes >= votes_.needed() ? std::string{}
@@ -380,37 +384,18 @@ private:
             std::ranges::count_if(masters_, [since](auto& each) { return each.is_only_slow(since); }));
     }
 
-    /// Otherwise each thread would keep the lock idle in turn, while it finds out the same. This round checks whether it still holds.
-    void take_over_obstacle(std::string_view key) noexcept {
-        key_ = std::hash<std::string_view>{}(key);
-        if (const auto known = obstacle(); known != 0 && !std::exchange(is_blocked_, true)) {
-            obstacle_ = known;
-            obstacle_since_ = begun_;
-        }
-    }
     void note_obstacle() noexcept {
-        const bool was_blocked = is_blocked_;
-        const auto found = votes_.obstacle(obstacle_, open(looked_at_));
-        votes_.remember_keys();
-        if (!was_blocked && found != obstacle_ && obstacle_at_ != nullptr && obstacle_at_->hides_key()) {
-            return; // the key may still be there, and what we have found is likely a rival's vote
-        }
-        if (found != 0 && found != obstacle_) {
-            obstacle_ = found;
-            obstacle_since_ = looked_at_;
-            is_blocked_ = false;
-        }
-        obstacle_at_ = votes_.with_key(obstacle_);
-        // We stay blocked if the patience grows.
-        is_blocked_ = found != 0 && (is_blocked_ || looked_at_ - obstacle_since_ >= 2 * patience_);
-        if (is_blocked_ || was_blocked) {
-            of_quorum_->note_obstacle(key_, is_blocked_ ? obstacle_ : 0);
+        old_keys_.note(votes_, looked_at_);
+        const auto found = old_keys_.obstacle(votes_, open(looked_at_), looked_at_ - 2 * patience_, obstacle_);
+        if (std::exchange(obstacle_, found) != 0 || found != 0) {
+            of_quorum_->note_obstacle(key_, found);
         }
     }
 
     const std::shared_ptr<quorum_patience> of_quorum_;
     milliseconds patience_ = of_quorum_->usual(); // in this round
     votes votes_;
+    old_keys old_keys_{votes_.size()};
     std::deque<voter<Conn, Clock>> masters_; // a deque, because a voter cannot be moved
     std::string address_;
     const std::stop_token* stop_ = nullptr;
@@ -429,11 +414,8 @@ private:
     time_point missed_since_ = time_point::max(); // when the last missed round began, unless one was answered since
     bool left_parts_ = false;
     bool is_split_ = false;
-    bool is_blocked_ = false;
     std::size_t key_ = 0;       // the hash of the lock's key
-    std::int64_t obstacle_ = 0; // see votes
-    const vote* obstacle_at_ = nullptr;
-    time_point obstacle_since_{};
+    std::int64_t obstacle_ = 0; // see obstacle()
     std::string table_;
 };
 

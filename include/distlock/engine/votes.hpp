@@ -33,15 +33,11 @@ struct vote {
     };
     state is = state::no_answer;
     reply answer{};
-    std::string why{};            ///< the reason for a refusal or a missing answer
-    bool may_hold = false;        ///< it may hold our lock: it has answered no release since the last acquire
-    std::int64_t earlier_key = 0; ///< the last key that it has named before this round, unless it was free since
+    std::string why{};     ///< the reason for a refusal or a missing answer
+    bool may_hold = false; ///< it may hold our lock: it has answered no release since the last acquire
 
-    bool names_key(std::int64_t number) const noexcept {
-        return is == state::no && number < 0 && answer.is_integer(number);
-    }
-    /// True if it has not said which key it has, because another waiter is next.
-    bool hides_key() const noexcept { return is == state::no && answer.is_nil(); }
+    /// The number by which a master that votes against an acquire names the key that it has; 0 if it names none.
+    std::int64_t key() const noexcept { return is == state::no && answer.is_integer() ? answer.as_integer() : 0; }
 
     void become(state what, std::string_view reason = {}) {
         is = what;
@@ -90,41 +86,10 @@ public:
         });
     }
 
-    /// Returns the first master that has voted against an acquire because it has the key with this number, or null.
-    const vote* with_key(std::int64_t number) const noexcept {
-        const auto found = std::ranges::find_if(all, [number](const vote& each) { return each.names_key(number); });
-        return found != all.end() ? &*found : nullptr;
-    }
     /// Returns how many masters have answered an acquire without naming this key.
     std::size_t without_key(std::int64_t number) const noexcept {
-        const auto with = std::ranges::count_if(all, [number](const vote& each) { return each.names_key(number); });
+        const auto with = std::ranges::count(all, number, &vote::key);
         return count(vote::state::yes) + count(vote::state::no) - static_cast<std::size_t>(with);
-    }
-
-    /// After an acquire that has failed: if we cannot win because some masters do not answer and another one has a key, returns the number by which
-    /// that master names it; otherwise 0. Of several such keys, `known` is preferred. `open` masters may still answer.
-    std::int64_t obstacle(std::int64_t known, std::size_t open) const noexcept {
-        const auto answers = count(vote::state::yes) + count(vote::state::no) + open;
-        std::size_t taken = 0;
-        std::int64_t found = 0;
-        const bool is_still_there = with_key(known) != nullptr;
-        for (const auto& each : all) {
-            if (each.is == vote::state::no && each.answer.is_integer()) {
-                // A new key beside the known one is likely a rival's vote, and soon gone.
-                taken += !is_still_there || each.names_key(known) || each.names_key(each.earlier_key) ? 1U : 0U;
-                found = found == 0 || each.answer.is_integer(known) ? each.answer.as_integer() : found;
-            }
-        }
-        return answers < size() && answers - taken < needed() && !is_held() ? found : 0;
-    }
-
-    /// To be called after obstacle(), for the next one.
-    void remember_keys() noexcept {
-        for (auto& each : all) {
-            if (each.is == vote::state::yes || (each.is == vote::state::no && each.answer.is_integer())) {
-                each.earlier_key = each.is == vote::state::yes ? 0 : each.answer.as_integer();
-            }
-        }
     }
 
     /// Returns the common reply to `asked`, or the largest one if the replies are numbers. Sets `ec` if the masters have come to no
