@@ -52,9 +52,8 @@ mistake(late_grant_kept "redis_lock;fair_lock;redlock" engine/acquirer.hpp "if (
         "if (!PLANTED(late_grant_kept) && now >= validity(got.sent, options_.ttl)) {")
 mistake(release_unconfirmed_is_done redis_lock engine/releaser.hpp "        return outcome_;\n    }\n\n    bool posted()"
         "if (PLANTED(release_unconfirmed_is_done) && unconfirmed()) { settle_as(protocol::verdict::yes); }\n@TEXT@")
-mistake(refused_clean_up_is_paid redis_lock engine/releaser.hpp
-        "!is_definite(compare_and_delete(owed.token, owed.keep_until, owed.is_new, deadline, ec, reason))"
-        "@TEXT@ && !(PLANTED(refused_clean_up_is_paid) && !ec)")
+mistake(refused_clean_up_is_paid redis_lock engine/releaser.hpp "if (!is_definite(found)) {"
+        "if (!is_definite(found) && !(PLANTED(refused_clean_up_is_paid) && !ec)) {")
 mistake(waits_too_long redis_lock engine/pacing.hpp "return end_of_pause(now, wanted.length);"
         "return end_of_pause(now, wanted.length) + std::chrono::seconds{PLANTED(waits_too_long) ? 1 : 0};")
 

@@ -22,17 +22,25 @@ public:
 
     void note_call() noexcept { may_be_granted_ = true; }
 
+    /// True if the next question is likely to be granted: our turn has come, or no answer has said that we have to wait.
+    bool may_be_granted() const noexcept { return may_be_granted_; }
+
     /// Called when a question got no answer. Returns false if we have to go to the back. That only wastes a turn if the answer may have
     /// been a grant. One may be bad luck, but two waiters that lose each grant would call each other for ever.
-    bool keeps_place_without_answer() noexcept {
-        lost_behind_ = !may_be_granted_ && place_ ? place_->behind : 0;
-        return !may_be_granted_ || keeps_place_after_lost_turn();
+    bool keeps_place_without_answer(bool is_shared) noexcept {
+        if (may_be_granted_) {
+            return keeps_place_after_lost_turn();
+        }
+        // Two that share the lock can keep it taken with each other's lost grants, and then no answer ever tells them.
+        const bool is_repeated = std::exchange(lost_behind_, place_ ? place_->behind : 0).has_value();
+        return keeps_place_unless(is_repeated && is_shared);
     }
     /// The same, but called with the next answer that gives us a place. Only that tells a waiter that has heard no call whether it was its turn: it
-    /// was next, and the lock has changed hands since.
+    /// was next, and is next behind somebody else now.
     bool keeps_place_in_hindsight(const reply& busy) noexcept {
-        const auto behind = std::exchange(lost_behind_, 0);
-        return behind == 0 || behind == protocol::queued::holders_ahead(busy) || keeps_place_after_lost_turn();
+        const auto before = std::exchange(lost_behind_, std::nullopt).value_or(0);
+        const auto now = protocol::queued::holders_ahead(busy);
+        return before == 0 || now == 0 || before == now || keeps_place_after_lost_turn();
     }
 
     /// Called with each answer that gives us a place. Returns false if we have to go to the back: we were away for longer than any place or call
@@ -71,9 +79,9 @@ private:
     }
 
     std::optional<place> place_; // by the last answer that gave us one
-    bool may_be_granted_ = true; // the next question: our turn has come, or no answer has said that we have to wait
+    bool may_be_granted_ = true;
     bool has_lost_a_turn_ = false;
-    std::int64_t lost_behind_ = 0;                   // place::behind, from a lost answer until the next one
+    std::optional<std::int64_t> lost_behind_;        // place::behind, from a lost answer until the next one
     std::optional<lease_clock::time_point> back_at_; // after the last absence, until that is forgiven
 };
 

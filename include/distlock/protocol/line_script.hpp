@@ -228,6 +228,8 @@ end
 local function hash_of_holders()
   local all = holders == alone and {call('get', lock) or ''} or call('zrange', lock, 0, -1)
   table.sort(all) -- renewals change their order
+  -- A call lasts for a second at most. A waiter that gives way is called again under the same token, so that is never the same holder.
+  if call('pttl', lock) <= 1000 then all = {us} end
   return tonumber(redis.sha1hex(table.concat(all)):sub(1, 12), 16)
 end
 
@@ -343,6 +345,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "3c52c9bba9a4ecca2d3bfcafcc7a3e0b93bbf5c8"};
+inline constexpr script line_script{line_text.text(), "67f581de7a6b070fe8888b696e9d1e059113b903"};
 
 } // namespace distlock::protocol

@@ -276,6 +276,23 @@ TEST_F(Line, the_first_waiter_keeps_listening_while_min_hold_keeps_one_of_severa
     EXPECT_EQ(ask_for_permit(me), 25);
 }
 
+TEST_F(Line, the_next_waiter_hears_the_same_number_only_while_a_lease_goes_on) {
+    const auto number = [&] {
+        redis_.advance(1'000);
+        return protocol::queued::holders_ahead(run_line("ask", me, "60000"));
+    };
+    simulated_.run({"SET", "k", other, "PX", "60000"});
+    const auto first = number();
+    EXPECT_NE(first, 0);
+    EXPECT_EQ(number(), first);
+    EXPECT_EQ(protocol::queued::holders_ahead(run_line("ask", std::string(32, 'c'), "60000")), 0) << "it is not next";
+    simulated_.run({"SET", "k", "another", "PX", "60000"});
+    EXPECT_NE(number(), first);
+
+    simulated_.run({"SET", "k", other, "PX", "1000"});
+    EXPECT_NE(number(), number()) << "a waiter that gives way is called again under the same token";
+}
+
 // Some hosted servers do. (The simulated one does not, so the refusals are written into the script.)
 TEST_F(Line, clients_ask_often_if_the_server_refuses_undeclared_keys) {
     auto script = changed(std::string{protocol::line_script.text}, "pcall_('rpush', bell, pause)", "");
