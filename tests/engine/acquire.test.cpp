@@ -236,6 +236,7 @@ TEST_F(Acquire, lock_on_an_owner_is_a_deadlock_that_is_told_at_once) {
     EXPECT_EQ(ec, std::errc::resource_deadlock_would_occur);
     EXPECT_FALSE(lock.try_lock_for(1s, ec));
     EXPECT_EQ(ec, std::errc::resource_deadlock_would_occur);
+    EXPECT_NE(lock.last_error().find("each thread needs its own"), std::string::npos) << "the only cure for readers";
     EXPECT_THROW(lock.lock(), std::system_error);
     EXPECT_TRUE(lock.owns_lock());
     EXPECT_EQ(lock.token(), token);
