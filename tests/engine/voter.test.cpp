@@ -201,12 +201,14 @@ TEST_F(Voter, has_nothing_to_release_in_a_key_of_another_type) {
 }
 
 // As a refusal it would hide a loss to readers, or pass for the answer of all masters if the others refuse too.
-TEST_F(Voter, says_no_to_an_extension_or_adoption_in_a_key_of_another_type) {
+TEST_F(Voter, says_no_to_an_extension_adoption_or_confirmation_in_a_key_of_another_type) {
     protocol::command adoption;
     protocol::redlock{}.adopt(adoption, "k", "token", 10s);
     protocol::command adoption_confirmed;
     protocol::redlock{}.confirm_adopted(adoption_confirmed, "k", "token", 10s, 7);
-    for (auto* const asked : {&extension, &adoption, &adoption_confirmed}) {
+    protocol::command grant_confirmed;
+    protocol::redlock{}.confirm(grant_confirmed, "k", "token", 10s, 7);
+    for (auto* const asked : {&extension, &adoption, &adoption_confirmed, &grant_confirmed}) {
         EXPECT_EQ(ask(*asked, reply::error("WRONGTYPE")), state::no);
         EXPECT_EQ(vote.answer, not_ours);
     }

@@ -245,9 +245,9 @@ return 2)",
     }
     /// Whether the command is about a lease that exists already, and is to go on.
     static bool keeps(const command& asked) noexcept { return extends(asked) || asked.is(adopt_script); }
-    /// Whether the command only succeeds where the key holds our token, and is no part of a grant.
+    /// Whether the command only succeeds where the key holds our token.
     static bool seeks_token(const command& asked) noexcept {
-        return gives_back(asked) || keeps(asked) || (asked.is(confirm_script) && !confirms_grant(asked));
+        return gives_back(asked) || keeps(asked) || asked.is(confirm_script);
     }
     /// Gives a confirmed extension the argument that rejoin_script needs as well.
     static void allow_rejoining(command& confirmed, milliseconds longest) { confirmed.add(longest.count()); }
