@@ -36,7 +36,7 @@ public:
         return keeps_place_unless(is_repeated && is_shared);
     }
     /// The same, but called with the next answer that gives us a place. Only that tells a waiter that has heard no call whether it was its turn: it
-    /// was next, and is next behind somebody else now.
+    /// was first in line, and the holders have changed since.
     bool keeps_place_in_hindsight(const reply& busy) noexcept {
         const auto before = std::exchange(lost_behind_, std::nullopt).value_or(0);
         const auto now = protocol::queued::holders_ahead(busy);

@@ -20,7 +20,7 @@ namespace distlock::protocol {
 // If KEYS contain fencing counters, the last argument is "fenced". A release, and readers that ask or extend, bring no counters.
 //
 // ask      {1, fence or 0}: we hold all locks. {0, ms, i}: the i-th lock is busy. Wait for a call there for up to `ms`, then ask again.
-//          {0, ms, i, hash}: the same, but we are next. The hash changes when the lock changes hands.
+//          {0, ms, i, hash}: the same, but we are first in line. The hash changes when the lock changes hands.
 //          {0, ms, 1, 'gap'}: it is our turn, but the lock stays free for `ms`, for clients that poll.
 // extend   1: extended, 0: the lease has expired, -1: somebody else holds the lock. With several locks: all are extended, or none.
 // adopt    {its remaining ms, fence or 0}: the lease lasts for the ttl at least. 0 and -1 as for extend.
@@ -226,7 +226,7 @@ end
 
 -- For the first in the line. If it loses an answer, the next one tells it whether its turn has come and gone meanwhile.
 local function hash_of_holders()
-  local all = holders == alone and {call('get', lock) or ''} or call('zrange', lock, 0, -1)
+  local all = holders == alone and {call('get', lock) or ''} or call('zrange', lock, 0, 99)
   table.sort(all) -- renewals change their order
   -- A call lasts for a second at most. A waiter that gives way is called again under the same token, so that is never the same holder.
   if call('pttl', lock) <= 1000 then all = {us} end
@@ -259,7 +259,7 @@ for i = 1, #KEYS, step do
   end
   if yields or must_wait() then
     -- The last in the line asks five times a second, for all: everybody who asks also calls the first. The others ask once a second.
-    local pause, last, first, hash
+    local pause, last, first
     local function stay(time)
       pause = time
       call('hset', asked, token, now + time + responds + 250 .. ' ' .. limit .. ' ' .. responds)
@@ -288,7 +288,6 @@ for i = 1, #KEYS, step do
         if not is_gap then admit() end -- those behind us may enter where we could not
       else
         first = waiter(0) == token
-        if first and (holders == alone or holders <= math.min(limit, 100)) then hash = hash_of_holders() end
         -- If we ask too late, others take the locks that we have, or join the holders ahead of us. So leave more time for late packets then.
         if i > 1 or holders < alone and first then
           stay(1000)
@@ -315,7 +314,7 @@ for i = 1, #KEYS, step do
         -- During the min_hold of an exclusive lock nobody else can leave, so the first in the line sleeps all of it by its own clock.
         if held == 'released' and first then ring(token, pause) end
       end
-      return {0, pause or 1000, (i - 1) / step + 1, hash}
+      return {0, pause or 1000, (i - 1) / step + 1, first and hash_of_holders() or nil}
     end
   end
   -- If we were called, others may join us now. (Who releases an exclusive lock hands it over as one, also to a reader.) Our own
@@ -345,6 +344,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "67f581de7a6b070fe8888b696e9d1e059113b903"};
+inline constexpr script line_script{line_text.text(), "09f6524f8dde79431dd1aa900b0d8c8e4c808021"};
 
 } // namespace distlock::protocol

@@ -293,6 +293,24 @@ TEST_F(Line, the_next_waiter_hears_the_same_number_only_while_a_lease_goes_on) {
     EXPECT_NE(number(), number()) << "a waiter that gives way is called again under the same token";
 }
 
+// They may all leave between two of its questions.
+TEST_F(Line, the_first_waiter_hears_a_number_behind_several_holders_too) {
+    const auto ask_as_reader = [&](const std::string& token) {
+        simulated_.run({"EVAL", protocol::line_script.text, "3", "k", "k:distlock.waiting{k}", "k:distlock.asked{k}",
+                        "ask", token, "60000", "1000000000", "0", "50"});
+    };
+    const auto number = [&] { return protocol::queued::holders_ahead(run_line("ask", me, "60000")); };
+    ask_as_reader(other);
+    ask_as_reader(std::string(32, 'c'));
+    const auto first = number();
+    EXPECT_NE(first, 0);
+    redis_.advance(1'000);
+    simulated_.run({"EVAL", protocol::line_script.text, "1", "k", "extend", other, "60000"});
+    EXPECT_EQ(number(), first) << "a renewal changes nothing";
+    run_line("release", other, "0");
+    EXPECT_NE(number(), first);
+}
+
 // Some hosted servers do. (The simulated one does not, so the refusals are written into the script.)
 TEST_F(Line, clients_ask_often_if_the_server_refuses_undeclared_keys) {
     auto script = changed(std::string{protocol::line_script.text}, "pcall_('rpush', bell, pause)", "");

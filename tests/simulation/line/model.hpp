@@ -35,10 +35,8 @@ public:
     std::optional<std::int64_t> ask(const question& q);
     /// True if the last ask() has begun a gap for clients that poll.
     bool gives_way() const { return gives_way_; }
-    /// True if the caller of the last ask() gets the lock as soon as one holder leaves.
-    bool is_next(const question& q) const {
-        return !line_.empty() && line_.front().token == q.token && std::ssize(holders_) <= q.limit;
-    }
+    /// True if the caller of the last ask() is the first in line.
+    bool is_next(const question& q) const { return !line_.empty() && line_.front().token == q.token; }
     void take(const std::string& token, std::int64_t limit, std::int64_t ttl);
     /// Like take(), for a client that ignores the line.
     void overtake(const std::string& token, std::int64_t ttl);
