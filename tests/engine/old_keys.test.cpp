@@ -90,6 +90,13 @@ TEST_F(OldKeys, a_known_key_is_an_obstacle_at_once_but_only_if_a_master_is_missi
     EXPECT_EQ(obstacle_after({agrees, agrees, -8, -7, is_silent}, -7), 0) << "three are left when the rival has gone";
 }
 
+// Then no other client can win either, so there is no reason to give up the place.
+TEST_F(OldKeys, two_are_no_obstacle_if_all_masters_answer) {
+    for (int i = 0; i < 4; ++i) {
+        EXPECT_EQ(obstacle_after({agrees, -7, -8}), 0);
+    }
+}
+
 TEST_F(OldKeys, are_met_if_a_master_names_the_same_one_again) {
     obstacle_after({agrees, -7, is_silent});
     EXPECT_TRUE(keys->are_met(round_of({agrees, -7, is_silent})));
