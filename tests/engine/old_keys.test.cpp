@@ -18,13 +18,14 @@ using namespace std::chrono_literals;
 class OldKeys : public testing::Test {
 protected:
     /// What a master answers, besides the negative number of its key.
-    static constexpr int agrees = 1, is_kept_for_another = 2, is_silent = 3;
+    static constexpr int agrees = 1, is_kept_for_another = 2, is_silent = 3, refuses = 4;
 
     static votes round_of(std::initializer_list<int> answers) {
         votes made{answers.size()};
         for (std::size_t i = 0; const int answer : answers) {
             auto& each = made.all[i++];
             each.is = answer == agrees      ? vote::state::yes
+                      : answer == refuses   ? vote::state::refused
                       : answer == is_silent ? vote::state::no_answer
                                             : vote::state::no;
             each.answer = answer < 0 ? reply::integer(answer) : reply::nil();
@@ -83,10 +84,12 @@ TEST_F(OldKeys, of_two_the_known_or_else_the_older_one_counts) {
 
 TEST_F(OldKeys, a_known_key_is_an_obstacle_at_once_but_only_if_a_master_is_missing) {
     EXPECT_EQ(obstacle_after({agrees, -7, is_silent}, -7), -7);
+    EXPECT_EQ(obstacle_after({is_kept_for_another, -7, refuses}, -7), -7);
     EXPECT_EQ(obstacle_after({agrees, -7, -8}, -7), 0) << "all have answered";
     EXPECT_EQ(obstacle_after({-8, -7, is_silent}, -7, 1), 0) << "the third may only be farther away";
     EXPECT_EQ(obstacle_after({-7, -7, is_silent}, -7), 0) << "that is an owner";
     keys.reset();
+    EXPECT_EQ(obstacle_after({agrees, is_kept_for_another, is_kept_for_another, -7, is_silent}, -7), 0);
     EXPECT_EQ(obstacle_after({agrees, agrees, -8, -7, is_silent}, -7), 0) << "three are left when the rival has gone";
 }
 

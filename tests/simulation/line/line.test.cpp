@@ -318,7 +318,9 @@ TEST_F(Line, clients_ask_often_if_the_server_refuses_undeclared_keys) {
     script = changed(script, "pcall_('del', waiting .. '.' .. token)", "{}");
     const auto granted = reply::array({reply::integer(1), reply::integer(0)});
     EXPECT_EQ(run_line("ask", me, "60000", script), granted);
-    EXPECT_EQ(protocol::queued::ask_again_in(run_line("ask", other, "60000", script)).count(), 100);
+    const auto busy = run_line("ask", other, "60000", script);
+    const auto hash = reply::integer(protocol::queued::holders_ahead(busy));
+    EXPECT_EQ(busy, reply::array({reply::integer(0), reply::integer(100), reply::integer(1), hash}));
     EXPECT_EQ(run_line("release", me, "0", script), reply::integer(1));
     EXPECT_EQ(redis_.peek("k"), nullptr) << "nobody could be called";
     EXPECT_EQ(run_line("ask", other, "60000", script), granted);
