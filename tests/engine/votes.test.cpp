@@ -171,6 +171,17 @@ TEST_F(Votes, are_a_refusal_that_passes_unless_the_lasting_ones_rule_out_a_major
     EXPECT_EQ(merged(acquire, of({loading, refused(), refused()})), reply::error("NOPERM (the table)"));
 }
 
+// A waiter outlasts a failed snapshot, and then that master is enough.
+TEST_F(Votes, name_a_master_that_cannot_save_in_any_order_if_the_majority_depends_on_it) {
+    const std::pair cannot_save{state::refused, reply::error("MISCONF")};
+    const std::pair loading{state::refused, reply::error("LOADING")};
+    EXPECT_EQ(merged(acquire, of({refused(), cannot_save, yes()})), reply::error("MISCONF (the table)"));
+    EXPECT_EQ(merged(acquire, of({cannot_save, refused(), yes()})), reply::error("MISCONF (the table)"));
+    EXPECT_EQ(merged(acquire, of({loading, refused(), cannot_save})), reply::error("MISCONF (the table)"));
+    EXPECT_EQ(merged(acquire, of({cannot_save, refused(), refused()})), reply::error("NOPERM (the table)"));
+    EXPECT_EQ(merged(acquire, of({cannot_save, loading, yes()})), reply::error("LOADING (the table)"));
+}
+
 TEST_F(Votes, are_a_refusal_only_if_it_rules_out_a_majority) {
     EXPECT_FALSE(merged(acquire, of({no(), refused(), silent()})).is_error()) << "the lock may be free later";
     ec.clear();

@@ -110,7 +110,7 @@ public:
         // A master that finds the lock busy may grant it later. And a grant is undone anyway, whichever masters have agreed to it.
         const bool acquires = grants || protocol::redlock::confirms_grant(asked);
         if (size() - (acquires ? 0 : no) - refused < needed() && (acquires || yes == 0 || names_holder(asked))) {
-            return reply::error(deciding_refusal().answer.text() + " (" + table + ')');
+            return reply::error(deciding_refusal() + " (" + table + ')');
         }
         // A release is done once most masters have answered, whatever they answered. Masters that cannot hold the lock need not answer.
         const bool is_known = yes + no >= needed() || (yes + no > 0 && std::ranges::none_of(all, &vote::may_hold));
@@ -171,16 +171,30 @@ private:
         }));
     }
 
-    /// Returns a refusal that passes by itself, unless the lasting ones alone rule out a majority. There has to be a refusal.
-    const vote& deciding_refusal() const {
-        const auto lasts = [](const vote& each) {
-            return each.is == vote::state::refused &&
-                   protocol::remedy_for(each.answer.text()) == protocol::remedy::report;
-        };
-        const auto passing = std::ranges::find_if(
-            all, [&](const vote& each) { return each.is == vote::state::refused && !lasts(each); });
-        const bool is_hopeless = size() - static_cast<std::size_t>(std::ranges::count_if(all, lasts)) < needed();
-        return passing == all.end() || is_hopeless ? *std::ranges::find_if(all, lasts) : *passing;
+    /// How long a master goes on refusing. A waiter may outlast a master that cannot save, but a first attempt reports it.
+    enum class lasting : std::uint8_t { for_good, until_it_can_save, for_now };
+
+    static lasting lasting_of(std::string_view error) noexcept {
+        return protocol::remedy_for(error) != protocol::remedy::report ? lasting::for_now
+               : protocol::has_code(error, "MISCONF")                  ? lasting::until_it_can_save
+                                                                       : lasting::for_good;
+    }
+
+    /// Returns the refusal that tells when a majority can agree again: the one that ends first, unless the longer ones alone rule out
+    /// a majority. Empty if there is no refusal.
+    std::string deciding_refusal() const {
+        std::string deciding;
+        auto left = size();
+        for (const auto kind : {lasting::for_good, lasting::until_it_can_save, lasting::for_now}) {
+            const auto is_such = [kind](const vote& each) {
+                return each.is == vote::state::refused && lasting_of(each.answer.text()) == kind;
+            };
+            if (const auto first = std::ranges::find_if(all, is_such); first != all.end() && left >= needed()) {
+                deciding = first->answer.text();
+                left -= static_cast<std::size_t>(std::ranges::count_if(all, is_such));
+            }
+        }
+        return deciding;
     }
 
     reply common_answer(const protocol::command& asked) {
