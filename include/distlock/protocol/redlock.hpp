@@ -105,19 +105,18 @@ return math.max(time[1] * 1000000 + time[2], last))",
     // Returns the same as release_script. Only waiters who come before us are let in between this command and our next attempt, also at masters
     // that did not vote for us. Otherwise several waiters could each get a part of the votes again and again.
     static constexpr script give_back_script{R"(local held = redis.pcall('get', KEYS[1])
-if type(held) == 'table' then return held end
 if held == ARGV[1] then redis.call('del', KEYS[1]) end
 local mine = tonumber(ARGV[3])
 local rank, first = (redis.call('get', KEYS[2]) or ''):match('(%d+) (.+)')
 rank = tonumber(rank or -1)
-if mine < 0 then
-  if first == ARGV[2] then redis.call('del', KEYS[2]) end
-elseif mine > rank or mine == rank and ARGV[2] <= first then
+if mine < 0 and first == ARGV[2] then redis.call('del', KEYS[2]) end
+if type(held) == 'table' then return held end
+if mine >= 0 and (mine > rank or mine == rank and ARGV[2] <= first) then
   redis.pcall('set', KEYS[2], ARGV[3] .. ' ' .. ARGV[2], 'PX', ARGV[4])
 end
 if not held then return 0 end
 return held == ARGV[1] and 1 or -1)",
-                                             "228ba06275d695cd59bf24c686526539452f375c"};
+                                             "6be569168a081e1c1a6cb1685e74517704752931"};
 
     /// While this object exists, releases also tell the masters about this waiter, unless it has an obstacle.
     class [[nodiscard]] staying_next {

@@ -116,6 +116,14 @@ TEST_F(Votes, who_leaves_gives_up_his_own_place_only) {
     EXPECT_TRUE(ask("c2", "c", does_not_wait));
 }
 
+TEST_F(Votes, who_leaves_gives_up_his_place_behind_readers_too) {
+    redis.execute(client, std::vector<std::string_view>{"ZADD", "k", "1", "reader"});
+    EXPECT_FALSE(ask("a1", "a", 2));
+    EXPECT_EQ(protocol::redlock::compared(give_back("a1", "a", does_not_wait)), protocol::verdict::taken);
+    redis.execute(client, std::vector<std::string_view>{"DEL", "k"});
+    EXPECT_TRUE(ask("b1", "b", does_not_wait));
+}
+
 TEST_F(Votes, a_number_that_the_counter_has_reached_is_only_confirmed_for_an_adopted_lease) {
     const protocol::redlock fenced{"k", {.fenced = true}};
     const auto confirms = [&](auto write, std::uint64_t number) {
