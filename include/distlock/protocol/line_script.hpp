@@ -226,10 +226,9 @@ end
 
 -- For the first in the line. If it loses an answer, the next one tells it whether its turn has come and gone meanwhile.
 local function hash_of_holders()
-  local all = holders == alone and {call('get', lock) or ''} or call('zrange', lock, 0, 99)
-  table.sort(all) -- renewals change their order
   -- A call lasts for a second at most. A waiter that gives way is called again under the same token, so that is never the same holder.
-  if call('pttl', lock) <= 1000 then all = {us} end
+  local all = call('pttl', lock) <= 1000 and {us} or holders == alone and {call('get', lock)} or call('zrange', lock, 0, 99)
+  table.sort(all) -- renewals change their order
   return tonumber(redis.sha1hex(table.concat(all)):sub(1, 12), 16)
 end
 
@@ -344,6 +343,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "09f6524f8dde79431dd1aa900b0d8c8e4c808021"};
+inline constexpr script line_script{line_text.text(), "89daaf1e83238f718372ffe893054bf1eaec680d"};
 
 } // namespace distlock::protocol
