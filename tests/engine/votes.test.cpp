@@ -65,6 +65,13 @@ TEST_F(Votes, about_the_holder_are_decided_when_most_name_the_same_one) {
     EXPECT_EQ(merged(holder, of({yes(held_by("a")), yes(held_by("b")), yes(held_by("b"))})), held_by("b"));
 }
 
+TEST_F(Votes, name_a_key_only_if_they_are_against) {
+    const auto all = of({no(reply::integer(-7)), no(), yes(reply::integer(7))});
+    EXPECT_EQ(all.all[0].key(), -7);
+    EXPECT_EQ(all.all[1].key(), 0);
+    EXPECT_EQ(all.all[2].key(), 0) << "that is a fencing number";
+}
+
 TEST_F(Votes, that_are_split_between_contenders_are_a_busy_lock) {
     EXPECT_EQ(merged(acquire, of({yes(), no(), silent()})), reply::nil());
     EXPECT_FALSE(ec);
@@ -195,7 +202,7 @@ TEST_F(Votes, on_an_extension_are_a_refusal_only_if_no_master_has_carried_it_out
     protocol::command extension;
     protocol::redlock{}.extend(extension, "k", "token", 1s);
     EXPECT_TRUE(merged(extension, of({refused(), refused(), refused()})).is_error());
-    EXPECT_TRUE(merged(extension, of({no(), refused(), silent()})).is_error());
+    EXPECT_EQ(merged(extension, of({no(), refused(), silent()})), reply::error("NOPERM (the table)"));
     merged(extension, of({yes(reply::integer(1)), refused(), refused()}));
     EXPECT_EQ(ec, errc::unknown_outcome);
 }

@@ -37,7 +37,7 @@ struct vote {
     bool may_hold = false; ///< it may hold our lock: it has answered no release since the last acquire
 
     /// The number by which a master that votes against an acquire names the key that it has; 0 if it names none.
-    std::int64_t key() const noexcept { return is == state::no && answer.is_integer() ? answer.as_integer() : 0; }
+    std::int64_t key() const noexcept { return is == state::no ? answer.as_integer() : 0; }
 
     void become(state what, std::string_view reason = {}) {
         is = what;
