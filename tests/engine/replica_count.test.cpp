@@ -59,13 +59,16 @@ TEST_F(ReplicaCount, that_is_too_small_gives_the_lock_back) {
 }
 
 TEST_F(ReplicaCount, is_not_blamed_if_the_key_is_gone) {
-    redis.expect(set(capture(token)));
-    redis.expect(extension()).answers(gone());
-    redis.expect(wait()).answers(reply::integer(1));
-    redis.expect(del(same_as(token))).answers(gone());
-    EXPECT_FALSE(lock.try_lock(ec));
-    EXPECT_EQ(ec, errc::not_replicated);
-    EXPECT_EQ(lock.last_error(), "\"k\" at script: the key was gone before the replicas were asked");
+    // After a failover, the extension may reach a new master at which readers have the key.
+    for (const auto& extended : {gone(), reply::error("WRONGTYPE Operation against a key")}) {
+        redis.expect(set(capture(token)));
+        redis.expect(extension()).answers(extended);
+        redis.expect(wait()).answers(reply::integer(1));
+        redis.expect(del(same_as(token))).answers(gone());
+        EXPECT_FALSE(lock.try_lock(ec));
+        EXPECT_EQ(ec, errc::not_replicated);
+        EXPECT_EQ(lock.last_error(), "\"k\" at script: the key was gone before the replicas were asked");
+    }
 }
 
 TEST_F(ReplicaCount, after_one_that_was_too_small_a_brief_lease_is_confirmed_before_the_whole_one) {

@@ -158,7 +158,7 @@ mistake(demoted_master_is_kept "" transport/master_check.hpp "now < until; now =
 # Replicas.
 mistake(wait_ignored replicated_lock engine/replica_count.hpp "if (is_enough(answer)) {"
         "if (PLANTED(wait_ignored) || is_enough(answer)) {")
-mistake(lost_wait_is_consent replicated_lock engine/replica_count.hpp "return changed.is_integer(1) ?"
+mistake(lost_wait_is_consent replicated_lock engine/replica_count.hpp "const auto found = protocol::exclusive::compared("
         "if (PLANTED(lost_wait_is_consent) && ec) { ec.clear(); return reply::integer(options_.replicas); }\n        @TEXT@")
 mistake(lease_over_while_waiting replicated_lock engine/acquirer.hpp "        if (const auto failed = replicas_.confirm("
         "        const auto before_waiting = Clock::now();\n@TEXT@")

@@ -117,7 +117,8 @@ private:
             if (!answer.is_error()) {
                 answer = reply::integer(std::max<std::int64_t>(answer.as_integer(), 0));
             }
-            return changed.is_integer(1) ? answer : changed.is_error() ? changed : reply{};
+            const auto found = protocol::exclusive::compared(changed);
+            return found == protocol::verdict::yes ? answer : found == protocol::verdict::refused ? changed : reply{};
         } else {
             return {};
         }
