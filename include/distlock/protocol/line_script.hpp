@@ -227,7 +227,9 @@ end
 -- For the first in the line. If it loses an answer, the next one tells it whether its turn has come and gone meanwhile.
 local function hash_of_holders()
   -- A call lasts for a second at most. A waiter that gives way is called again under the same token, so that is never the same holder.
-  local all = call('pttl', lock) <= 1000 and {us} or holders == alone and {call('get', lock)} or call('zrange', lock, 0, 99)
+  -- Too many holders to read are only counted. A sample would not do, because renewals change who is in it.
+  local all = call('pttl', lock) <= 1000 and {us} or holders == alone and {call('get', lock)} or
+              holders > 100 and {holders} or call('zrange', lock, 0, -1)
   table.sort(all) -- renewals change their order
   return tonumber(redis.sha1hex(table.concat(all)):sub(1, 12), 16)
 end
@@ -343,6 +345,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "89daaf1e83238f718372ffe893054bf1eaec680d"};
+inline constexpr script line_script{line_text.text(), "8e538ad104b6f66a12078f379c35bab52f3a624e"};
 
 } // namespace distlock::protocol

@@ -300,15 +300,21 @@ TEST_F(Line, the_first_waiter_hears_a_number_behind_several_holders_too) {
                         "ask", token, "60000", "1000000000", "0", "50"});
     };
     const auto number = [&] { return protocol::queued::holders_ahead(run_line("ask", me, "60000")); };
-    ask_as_reader(other);
-    ask_as_reader(std::string(32, 'c'));
-    const auto first = number();
-    EXPECT_NE(first, 0);
-    redis_.advance(1'000);
-    simulated_.run({"EVAL", protocol::line_script.text, "1", "k", "extend", other, "60000"});
-    EXPECT_EQ(number(), first) << "a renewal changes nothing";
-    run_line("release", other, "0");
-    EXPECT_NE(number(), first);
+    for (const int readers : {2, 100, 101, 150}) {
+        SCOPED_TRACE(readers);
+        simulated_.run({"DEL", "k", "k:distlock.waiting{k}", "k:distlock.asked{k}"});
+        ask_as_reader(other);
+        for (int i = 1; i < readers; ++i) {
+            ask_as_reader(std::string(29, 'c') + std::to_string(100 + i));
+        }
+        const auto first = number();
+        EXPECT_NE(first, 0);
+        redis_.advance(1'000);
+        simulated_.run({"EVAL", protocol::line_script.text, "1", "k", "extend", other, "60000"});
+        EXPECT_EQ(number(), first) << "a renewal changes nothing";
+        run_line("release", other, "0");
+        EXPECT_NE(number(), first);
+    }
 }
 
 // Some hosted servers do. (The simulated one does not, so the refusals are written into the script.)
