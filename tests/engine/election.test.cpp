@@ -487,6 +487,32 @@ TEST_F(Election, a_grant_that_outlasts_the_ttl_uses_the_place_up) {
     EXPECT_EQ(masters.ranks[8], 192) << "it counts from that grant";
 }
 
+// A master may refuse only the confirmation, because the user lacks a right there. Then the oldest waiter would win every vote in vain.
+TEST_F(Election, the_second_grant_that_is_not_confirmed_uses_the_place_up) {
+    for (const auto& failure : {silence, round{reply::integer(0)}, round{reply::error("LOADING")}}) {
+        masters.ranks.clear();
+        masters.plan.assign(30, busy);
+        for (int turn = 0; turn < 2; ++turn) {
+            masters.plan.insert(masters.plan.end(), {granted, failure, done, busy, busy});
+        }
+        masters.plan.insert(masters.plan.end(), {granted, done});
+        lock.lock();
+        ASSERT_EQ(masters.ranks.size(), 37U);
+        EXPECT_GT(masters.ranks[32], 1500) << "once may be bad luck";
+        EXPECT_GE(masters.ranks[35], 0);
+        EXPECT_LT(masters.ranks[35], 500);
+        lock.unlock();
+    }
+}
+
+TEST_F(Election, gives_up_if_no_grant_is_confirmed_even_if_the_lock_is_busy_in_between) {
+    for (int turn = 0; turn < 4; ++turn) {
+        masters.plan.insert(masters.plan.end(), {not_next.after(6s), numbered, silence, done});
+    }
+    fenced.lock(ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+}
+
 TEST_F(Election, takes_no_place_while_its_ttl_is_too_short_for_two_rounds) {
     elected_lock brief{masters, {.ttl = 200ms}};
     masters.plan = {busy.after(98ms), busy.after(97ms), granted, done};

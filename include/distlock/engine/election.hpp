@@ -70,6 +70,7 @@ private:
         }
         if (met == outcome::granted) {
             has_place_ = false;
+            grants_ = 0;
             asked_at_ = {};
             slowest_answer_ = {};
             // Names decide between waiters of equal rank. Take a new one, so that the same client does not always win.
@@ -83,11 +84,14 @@ private:
 
     outcome vote(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) {
         const auto lease_ends = validity(Clock::now(), this->options_.ttl);
+        const auto wasted = grants_;
         const auto met = base::attempt(pace, stop, ec);
-        is_cut_off_ = ec && ec != errc::lease_too_short;
-        // Our ttl may be too short for the distance. Then we can never win, and must not stay first.
-        if (const auto now = Clock::now(); ec == errc::lease_too_short && now >= lease_ends) {
-            is_cut_off_ = true;
+        const auto now = Clock::now();
+        const bool outlasts_ttl = ec == errc::lease_too_short && now >= lease_ends;
+        is_cut_off_ = outlasts_ttl || (ec && ec != errc::lease_too_short);
+        // A waiter that cannot use its grants must not stay first. Its ttl may be too short for the distance, or a master that it needs may
+        // fail every confirmation.
+        if (outlasts_ttl || (ec && wasted > 0 && grants_ > wasted)) {
             wants_it_since_ = now;
             pace.granted_in_vain(now);
         }
@@ -169,6 +173,7 @@ private:
     outcome confirm(const grant& got, lease_clock::time_point deadline, std::error_code& ec) override {
         const auto now = Clock::now();
         const auto took = now - got.sent;
+        ++grants_;
         if (!this->protocol_.fenced() && !has_rivals()) {
             latest_grant_ = std::min(latest_grant_, took); // it may have had to connect
             return outcome::granted;
@@ -211,8 +216,9 @@ private:
     bool is_deciding_ = false; // see attempt()
     time_point asked_at_{};    // when we last asked; reset when we get the lock
     time_point wants_it_since_{};
-    std::string name_;       // under which we wait; a new one after each grant
-    bool has_place_ = false; // the masters may keep the lock for us
+    std::uint64_t grants_ = 0; // by a quorum, since we last got the lock
+    std::string name_;         // under which we wait; a new one after each grant
+    bool has_place_ = false;   // the masters may keep the lock for us
     // While the caller waits:
     std::int64_t rank_ = -1;
     milliseconds moment_{0};                  // how long the masters keep our votes and our place
