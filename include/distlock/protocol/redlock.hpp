@@ -39,6 +39,8 @@ public:
     // returns a negative number instead of nil: a hash of that owner's token, which is the same at all masters. All readers and permits
     // count as one owner. But a waiter who is not next gets nil, so that it can ask less often, unless it or the next one has an
     // obstacle ('!' in KEYS[3]).
+    // A master that would refuse our vote has to refuse while we wait too, or we would count on it and keep our turn in vain. That is what the
+    // SET of the existing KEYS[3] is for.
     // Each attempt has a new token. So a master that has ours already has been asked under another name. A key that is neither a string
     // nor a sorted set (of readers or permits) is no lock, so that master returns WRONGTYPE.
     // No client can be woken here, so waiters poll. But the lock is kept for the waiter with the highest rank, as long as it asks often enough.
@@ -59,6 +61,7 @@ if ARGV[7] and holder() ~= tonumber(ARGV[7]) then mine = -1 end
 local mark, rank, first = (KEYS[3] and redis.call('get', KEYS[3]) or ''):match('(!?)(%d+) (.+)')
 rank = tonumber(rank or -1)
 local is_kept = first and first ~= ARGV[3] and (mine < rank or mine == rank and first < ARGV[3])
+if is_kept then redis.call('set', KEYS[3], '', 'NX', 'PX', 1) end
 if is_kept and mine >= 0 then return (ARGV[7] or mark == '!') and holder() or false end
 if is_kept or not redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then
   local held = redis.pcall('get', KEYS[1])
@@ -74,7 +77,7 @@ end
 if first then redis.call('del', KEYS[3]) end
 if ARGV[6] ~= '1' then return redis.status_reply('OK') end
 return math.max(time[1] * 1000000 + time[2], last))",
-                                                   "fafc3d18d33f097faf7ab4330cf9f91958c47e58"};
+                                                   "7208e26364468891ce33651b54cca9071e684683"};
 
     /// A waiting client, as the masters see it.
     struct waiter {

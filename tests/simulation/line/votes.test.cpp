@@ -124,6 +124,17 @@ TEST_F(Votes, who_leaves_gives_up_his_place_behind_readers_too) {
     EXPECT_TRUE(ask("b1", "b", does_not_wait));
 }
 
+// Otherwise a waiter that needs this master would count on it, and waste its turn again and again.
+TEST_F(Votes, a_master_that_cannot_vote_says_so_to_those_who_are_not_next_too) {
+    give_back("a1", "a", 2);
+    redis.trouble.too_few_replicas = true;
+    EXPECT_TRUE(answer_to("b1", "b", 1).is_error());
+    EXPECT_TRUE(answer_to("b2", "b", does_not_wait).is_error());
+    redis.trouble.too_few_replicas = false;
+    EXPECT_FALSE(ask("b3", "b", 1));
+    EXPECT_TRUE(ask("a2", "a", 2));
+}
+
 TEST_F(Votes, a_number_that_the_counter_has_reached_is_only_confirmed_for_an_adopted_lease) {
     const protocol::redlock fenced{"k", {.fenced = true}};
     const auto confirms = [&](auto write, std::uint64_t number) {
