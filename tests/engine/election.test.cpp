@@ -478,13 +478,14 @@ TEST_F(Election, releases_a_grant_that_is_not_confirmed) {
 
 TEST_F(Election, a_grant_that_outlasts_the_ttl_uses_the_place_up) {
     elected_lock brief{masters, {.ttl = 100ms}, 200ms};
-    masters.plan = {busy, busy, busy,    busy, busy, busy, granted.after(100ms), done.after(1ms),
-                    done, busy, granted, done};
+    masters.plan = {busy, busy, busy, busy, busy, busy, granted.after(100ms), done.after(1ms), done};
+    masters.plan.insert(masters.plan.end(), 11, busy);
+    masters.plan.insert(masters.plan.end(), {granted, done});
     brief.lock();
-    ASSERT_EQ(masters.ranks.size(), 9U);
+    ASSERT_EQ(masters.ranks.size(), 19U);
     EXPECT_GT(masters.ranks[6], 1000);
     EXPECT_EQ(masters.ranks[7], -1);
-    EXPECT_EQ(masters.ranks[8], 192) << "it counts from that grant";
+    EXPECT_EQ(masters.ranks[18], 192) << "it counts from 2 s after that grant";
 }
 
 // A master may refuse only the confirmation, because the user lacks a right there. Then the oldest waiter would win every vote in vain.
@@ -495,12 +496,14 @@ TEST_F(Election, the_second_grant_that_is_not_confirmed_uses_the_place_up) {
         for (int turn = 0; turn < 2; ++turn) {
             masters.plan.insert(masters.plan.end(), {granted, failure, done, busy, busy});
         }
+        masters.plan.insert(masters.plan.end(), 40, busy);
         masters.plan.insert(masters.plan.end(), {granted, done});
         lock.lock();
-        ASSERT_EQ(masters.ranks.size(), 37U);
+        ASSERT_EQ(masters.ranks.size(), 77U);
         EXPECT_GT(masters.ranks[32], 1500) << "once may be bad luck";
-        EXPECT_GE(masters.ranks[35], 0);
-        EXPECT_LT(masters.ranks[35], 500);
+        EXPECT_EQ(masters.ranks[70], -1) << "a far waiter's rank rises so seldom that it would be overtaken again";
+        EXPECT_GE(masters.ranks[76], 0);
+        EXPECT_LT(masters.ranks[76], 500);
         lock.unlock();
     }
 }

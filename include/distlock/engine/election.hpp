@@ -44,6 +44,9 @@ public:
 private:
     // Between two questions of a waiter, if the masters are to keep its place.
     static constexpr milliseconds longest_pause{800};
+    // How long a waiter that goes to the back lets all others go first: enough for its undo, and for their next question. Rank 0 would not do,
+    // because the rank of a far waiter stays 0 for seconds.
+    static constexpr milliseconds without_place{2000};
 
     outcome attempt(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) override {
         is_deciding_ = false;
@@ -92,7 +95,7 @@ private:
         // A waiter that cannot use its grants must not stay first. Its ttl may be too short for the distance, or a master that it needs may
         // fail every confirmation.
         if (outlasts_ttl || (ec && wasted > 0 && grants_ > wasted)) {
-            wants_it_since_ = now;
+            wants_it_since_ = now + without_place;
             pace.granted_in_vain(now);
         }
         return met;
@@ -143,7 +146,7 @@ private:
         const auto since_last = std::chrono::ceil<milliseconds>(is_first ? lease_clock::duration{0} : now - asked_at_);
         // A call right after one that gave up continues that wait, so that a loop of short waits rises in rank too.
         if (is_first && now - asked_at_ > moment_) {
-            wants_it_since_ = pace.begun();
+            wants_it_since_ = std::max(wants_it_since_, pace.begun());
         }
         asked_at_ = now;
         // Long enough for the next question, or the confirmation. The others lose this time if we die, or if our retry policy makes a long pause.
@@ -157,7 +160,7 @@ private:
             since_last <= gap + milliseconds{200}; // else a place would only keep the lock idle
         // A waiter needs two rounds within its ttl. Otherwise each of many such threads would waste a turn, again and again.
         const bool can_win = now + 2 * pace.latest_answer() < validity(now, this->options_.ttl);
-        if (is_waiting_ && !is_cut_off_ && is_back_in_time && can_win) {
+        if (is_waiting_ && !is_cut_off_ && is_back_in_time && can_win && now >= wants_it_since_) {
             has_place_ = true;
             // The longer we wait, the higher our rank. It rises in steps, so that all masters can hear of it and grant the lock before the next one.
             const auto step =
