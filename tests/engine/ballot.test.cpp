@@ -13,6 +13,7 @@
 #include <stop_token>
 #include <string>
 #include <system_error>
+#include <utility>
 #include <vector>
 
 namespace distlock::test {
@@ -681,6 +682,50 @@ TEST_F(Ballot, shares_its_obstacle_with_the_other_waiters_for_that_key_until_it_
     EXPECT_EQ(second.obstacle(), -7);
     vote(second, "k", busy);
     EXPECT_EQ(second.obstacle(), 0) << "the key is gone, although the first waiter has not asked again";
+}
+
+TEST_F(Ballot, shares_a_lost_place_with_the_other_waiters_for_that_key) {
+    const auto shared = waiting(patience);
+    ballot_type first{masters, shared};
+    ballot_type second{masters, shared};
+    ballot_type elsewhere{masters, shared};
+    for (const auto& [who, key] : {std::pair{&first, "k"}, {&second, "k"}, {&elsewhere, "other"}}) {
+        const protocol::redlock its{key, {}};
+        protocol::command question;
+        its.acquire_in_turn(question, key, "token", 10s, {"name"});
+        two_answer(busy);
+        who->ask(question, manual_clock::now() + 1s, ec);
+    }
+    const auto until = manual_clock::now() + 2s;
+    first.take_no_place_until(until);
+    EXPECT_EQ(second.no_place_until(), until);
+    EXPECT_EQ(elsewhere.no_place_until(), lease_clock::time_point{});
+}
+
+TEST_F(Ballot, learns_of_a_grant_from_answers_that_come_too_late) {
+    for (const auto& at_b : {ok, busy, reply::error("OOM")}) {
+        a.answers(ok, 2 * patience);
+        b.answers(at_b, 2 * patience);
+        ballot.emplace(masters, waiting(patience));
+        time_for(acquire);
+        EXPECT_FALSE(ballot->was_granted());
+        manual_clock::advance(patience);
+        two_answer(reply::integer(0)); // the votes have run out
+        time_for(release);
+        EXPECT_EQ(ballot->was_granted(), at_b == ok);
+    }
+}
+
+TEST_F(Ballot, learns_of_a_grant_from_its_undo_and_forgets_it_at_the_next_acquire) {
+    two_answer(reply::error("upstream failure"));
+    time_for(acquire);
+    two_answer(reply::integer(1));
+    time_for(release);
+    EXPECT_TRUE(ballot->was_granted());
+    a.answers(ok);
+    b.answers(busy);
+    time_for(acquire);
+    EXPECT_FALSE(ballot->was_granted());
 }
 
 TEST_F(Ballot, stays_blocked_if_a_round_is_lost_before_the_slow_master_is_due) {

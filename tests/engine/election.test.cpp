@@ -33,8 +33,13 @@ public:
         std::error_code error{};
         milliseconds takes{0};
         std::int64_t obstacle = 0;
+        bool shows_a_grant = false; ///< for an undo: the acquire before it was granted after all
 
-        round after(milliseconds time) const { return {answer, left_parts, is_split, error, time, obstacle}; }
+        round after(milliseconds time) const {
+            auto later = *this;
+            later.takes = time;
+            return later;
+        }
     };
 
     reply ask(protocol::command& command, lease_clock::time_point deadline, std::error_code& ec) {
@@ -50,6 +55,8 @@ public:
         last_ = plan.front();
         plan.pop_front();
         obstacle_ = protocol::redlock::grants(command) ? last_.obstacle : obstacle_;
+        const bool is_yes = last_.answer == reply::status("OK") || last_.answer.as_integer() > 0;
+        was_granted_ = protocol::redlock::grants(command) ? is_yes : was_granted_ || last_.shows_a_grant;
         manual_clock::advance(last_.takes);
         ec = last_.error;
         return last_.answer;
@@ -64,6 +71,9 @@ public:
     bool left_parts() const noexcept { return last_.left_parts; }
     bool is_split() const noexcept { return last_.is_split; }
     std::int64_t obstacle() const noexcept { return obstacle_; }
+    bool was_granted() const noexcept { return was_granted_; }
+    lease_clock::time_point no_place_until() const noexcept { return no_place_until_; }
+    void take_no_place_until(lease_clock::time_point when) noexcept { no_place_until_ = when; }
     bool is_outstanding() const noexcept { return one_is_late; }
     std::string_view last_error() const noexcept { return "the table"; }
 
@@ -98,6 +108,8 @@ private:
 
     round last_{};
     std::int64_t obstacle_ = 0;
+    bool was_granted_ = false;
+    lease_clock::time_point no_place_until_{};
 };
 
 namespace {
@@ -121,6 +133,7 @@ protected:
     const round busy{reply::integer(-7)}, outvoted{reply::integer(-7), true}, not_next{},
         split{.left_parts = true, .is_split = true};
     const round silence{.error = errc::unknown_outcome};
+    const round was_granted{.answer = reply::integer(1), .shows_a_grant = true};
     const std::string first_question = "acquire for 30000, rank -1 for 200";
     const std::string confirmation = "confirm for 30000, number 0";
     const std::string farewell = "hand over: give back, rank -1 for 1";
@@ -506,6 +519,64 @@ TEST_F(Election, the_second_grant_that_is_not_confirmed_uses_the_place_up) {
         EXPECT_LT(masters.ranks[76], 500);
         lock.unlock();
     }
+}
+
+TEST_F(Election, the_second_grant_that_only_its_undo_shows_uses_the_place_up) {
+    masters.plan.assign(30, busy);
+    masters.plan.insert(masters.plan.end(), {silence, was_granted, busy, silence, was_granted, busy, granted, done});
+    lock.lock();
+    ASSERT_EQ(masters.ranks.size(), 35U);
+    EXPECT_GT(masters.ranks[32], 1500) << "once may be bad luck";
+    EXPECT_EQ(masters.ranks[34], -1);
+}
+
+TEST_F(Election, keeps_its_rank_through_outages_in_which_it_gets_no_grant) {
+    masters.plan.assign(30, busy);
+    masters.plan.insert(masters.plan.end(), {silence, done, busy, silence, done, busy, granted, done});
+    lock.lock();
+    EXPECT_GT(masters.ranks.back(), 1500);
+}
+
+TEST_F(Election, a_turn_that_was_wasted_before_it_last_got_the_lock_does_not_count) {
+    masters.plan = {busy, granted, silence, done, granted, done};
+    lock.lock();
+    lock.unlock();
+    masters.plan.assign(30, busy);
+    masters.plan.insert(masters.plan.end(), {granted, silence, done, busy, granted, done});
+    lock.lock();
+    EXPECT_GT(masters.ranks.back(), 1500);
+}
+
+TEST_F(Election, has_no_place_after_another_waiter_of_the_quorum_has_wasted_two_turns) {
+    masters.plan = {numbered, silence.after(20ms), done, numbered, silence.after(20ms), done};
+    EXPECT_FALSE(fenced.try_lock_for(10ms, ec));
+    EXPECT_FALSE(fenced.try_lock_for(10ms, ec));
+    masters.plan.assign(50, busy);
+    masters.plan.insert(masters.plan.end(), {granted, done});
+    lock.lock();
+    ASSERT_EQ(masters.ranks.size(), 53U);
+    EXPECT_EQ(masters.ranks[41], -1);
+    EXPECT_EQ(masters.ranks[42], 0);
+}
+
+TEST_F(Election, a_grant_that_outlasts_the_ttl_leaves_the_other_waiters_their_places) {
+    elected_lock brief{masters, {.ttl = 100ms}};
+    for (int turn = 0; turn < 2; ++turn) {
+        masters.plan = {granted.after(100ms), done};
+        EXPECT_FALSE(brief.try_lock(ec));
+    }
+    masters.plan = {busy, granted, done};
+    lock.lock();
+    EXPECT_GE(masters.ranks.back(), 0);
+}
+
+TEST_F(Election, gives_up_if_the_answers_to_its_grants_are_lost_even_if_the_lock_is_busy_in_between) {
+    for (int turn = 0; turn < 4; ++turn) {
+        masters.plan.insert(masters.plan.end(), {not_next.after(6s), silence, was_granted});
+    }
+    masters.plan.insert(masters.plan.end(), {silence, was_granted});
+    lock.lock(ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
 }
 
 TEST_F(Election, gives_up_if_no_grant_is_confirmed_even_if_the_lock_is_busy_in_between) {

@@ -168,10 +168,20 @@ public:
     bool is_outstanding() const noexcept { return votes_.lack_an_answer() || votes_.have_an_unclear_error(); }
     /// True if some master does hold it for us, and as far as we know no other owner has a quorum.
     bool is_split() const noexcept { return is_split_; }
+    /// True if a quorum has granted the last acquire. If its answers were lost or late, that only shows after its undo.
+    bool was_granted() const noexcept {
+        return std::cmp_greater_equal(std::ranges::count(votes_.all, true, &vote::has_granted), votes_.needed());
+    }
     /// If we cannot win because some masters do not answer, and another one has had the same key for twice the patience, returns the hash of that
     /// key; otherwise 0. A rival would have given its vote back by now. Clients that reach more masters than we do may still be able to win.
     /// It is enough if another ballot of the quorum has found that out for our key.
-    std::int64_t obstacle() const noexcept { return obstacle_ != 0 ? obstacle_ : of_quorum_->obstacle_at(key_); }
+    std::int64_t obstacle() const noexcept { return obstacle_ != 0 ? obstacle_ : of_quorum_->obstacle.at(key_); }
+    /// From when the waiters of this quorum for our key may have a place again. They share their connections and their user, so what has
+    /// wasted the turns of one would waste those of all others, one after the other.
+    /// @{
+    time_point no_place_until() const noexcept { return of_quorum_->no_place_until.at(key_); }
+    void take_no_place_until(time_point when) noexcept { of_quorum_->no_place_until.note(key_, when); }
+    /// @}
 
     /// The masters' connections can send a release again if necessary.
     static constexpr bool can_hand_over = voter<Conn, Clock>::entrusts;
@@ -388,7 +398,7 @@ private:
         old_keys_.note(votes_, looked_at_);
         const auto found = old_keys_.obstacle(votes_, open(looked_at_), looked_at_ - 2 * patience_, obstacle_);
         if (std::exchange(obstacle_, found) != 0 || found != 0) {
-            of_quorum_->note_obstacle(key_, found);
+            of_quorum_->obstacle.note(key_, found);
         }
     }
 

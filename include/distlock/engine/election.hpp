@@ -18,6 +18,7 @@
 #include <bit>
 #include <chrono>
 #include <cstdint>
+#include <optional>
 #include <stop_token>
 #include <string>
 #include <system_error>
@@ -73,7 +74,7 @@ private:
         }
         if (met == outcome::granted) {
             has_place_ = false;
-            grants_ = 0;
+            has_wasted_a_turn_ = false;
             asked_at_ = {};
             slowest_answer_ = {};
             // Names decide between waiters of equal rank. Take a new one, so that the same client does not always win.
@@ -86,19 +87,33 @@ private:
     }
 
     outcome vote(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) {
+        note_wasted_turn(pace); // the undo of the last vote may have shown that it was granted
         const auto lease_ends = validity(Clock::now(), this->options_.ttl);
-        const auto wasted = grants_;
         const auto met = base::attempt(pace, stop, ec);
         const auto now = Clock::now();
         const bool outlasts_ttl = ec == errc::lease_too_short && now >= lease_ends;
         is_cut_off_ = outlasts_ttl || (ec && ec != errc::lease_too_short);
-        // A waiter that cannot use its grants must not stay first. Its ttl may be too short for the distance, or a master that it needs may
-        // fail every confirmation.
-        if (outlasts_ttl || (ec && wasted > 0 && grants_ > wasted)) {
+        failed_at_ = ec && !outlasts_ttl && !stop.stop_requested() ? std::optional{now} : std::nullopt;
+        note_wasted_turn(pace);
+        if (outlasts_ttl) { // its ttl is too short for the distance, which says nothing about other locks
             wants_it_since_ = now + without_place;
             pace.granted_in_vain(now);
         }
         return met;
+    }
+
+    /// A waiter that cannot use its grants must not stay first. Their answers may get lost, or a master that it needs may fail every confirmation.
+    /// Once may be bad luck.
+    void note_wasted_turn(pacing<Retry>& pace) {
+        if (!failed_at_ || !this->server_.was_granted()) {
+            return;
+        }
+        if (std::exchange(has_wasted_a_turn_, true)) {
+            wants_it_since_ = *failed_at_ + without_place;
+            this->server_.take_no_place_until(wants_it_since_);
+            pace.granted_in_vain(*failed_at_);
+        }
+        failed_at_.reset();
     }
 
     void note_busy(const reply& answer, pacing<Retry>& pace) override {
@@ -148,6 +163,7 @@ private:
         if (is_first && now - asked_at_ > moment_) {
             wants_it_since_ = std::max(wants_it_since_, pace.begun());
         }
+        wants_it_since_ = std::max(wants_it_since_, this->server_.no_place_until());
         asked_at_ = now;
         // Long enough for the next question, or the confirmation. The others lose this time if we die, or if our retry policy makes a long pause.
         // So only slow answers take it beyond a second, and step by step: a single one may only mean that this process was paused.
@@ -176,7 +192,6 @@ private:
     outcome confirm(const grant& got, lease_clock::time_point deadline, std::error_code& ec) override {
         const auto now = Clock::now();
         const auto took = now - got.sent;
-        ++grants_;
         if (!this->protocol_.fenced() && !has_rivals()) {
             latest_grant_ = std::min(latest_grant_, took); // it may have had to connect
             return outcome::granted;
@@ -219,9 +234,10 @@ private:
     bool is_deciding_ = false; // see attempt()
     time_point asked_at_{};    // when we last asked; reset when we get the lock
     time_point wants_it_since_{};
-    std::uint64_t grants_ = 0; // by a quorum, since we last got the lock
-    std::string name_;         // under which we wait; a new one after each grant
-    bool has_place_ = false;   // the masters may keep the lock for us
+    std::optional<time_point> failed_at_; // when the last vote failed, unless that has been counted as a wasted turn
+    bool has_wasted_a_turn_ = false;      // since we last got the lock
+    std::string name_;                    // under which we wait; a new one after each grant
+    bool has_place_ = false;              // the masters may keep the lock for us
     // While the caller waits:
     std::int64_t rank_ = -1;
     milliseconds moment_{0};                  // how long the masters keep our votes and our place

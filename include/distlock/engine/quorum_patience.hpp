@@ -22,6 +22,22 @@ private:
     std::atomic<lease_clock::time_point> from_{};
 };
 
+/// The latest thing that a waiter has found out about a key, for the other waiters. Keys are told apart by their hash. If two threads mix up key
+/// and value, a waiter only loses its place. That is better than a mutex, which a forked child could inherit locked.
+template <class Value>
+class finding {
+public:
+    void note(std::size_t key, Value value) noexcept {
+        key_ = key;
+        value_ = value;
+    }
+    Value at(std::size_t key) const noexcept { return key_ == key ? value_.load() : Value{}; }
+
+private:
+    std::atomic<std::size_t> key_{0};
+    std::atomic<Value> value_{};
+};
+
 /// How long the rounds of a quorum wait for a master. As a rule that is quorum_options::patience. But where packets get lost, most masters are often
 /// late together, and one round after the other would be thrown away. So it is longer for a while if they turn out to be late, not gone.
 /// Any thread may use it.
@@ -57,14 +73,10 @@ public:
         }
     }
 
-    /// The latest obstacle that a waiter has waited out (see ballot::obstacle()), by the hash of its lock's key. If two threads mix up the pair,
-    /// a waiter loses its place for one round. That is better than a mutex, which a forked child could inherit locked.
+    /// See ballot.
     /// @{
-    void note_obstacle(std::size_t key, std::int64_t obstacle) noexcept {
-        blocked_key_ = key;
-        obstacle_ = obstacle;
-    }
-    std::int64_t obstacle_at(std::size_t key) const noexcept { return blocked_key_ == key ? obstacle_.load() : 0; }
+    finding<std::int64_t> obstacle;
+    finding<time_point> no_place_until;
     /// @}
 
     /// The waits for a master that is connecting. Extensions give it less time than split votes do, so each kind decides for itself.
@@ -79,8 +91,6 @@ private:
     const milliseconds usual_;
     std::atomic<time_point> were_only_late_before_{};
     std::atomic<time_point> is_longer_until_{};
-    std::atomic<std::size_t> blocked_key_{0};
-    std::atomic<std::int64_t> obstacle_{0};
 };
 
 } // namespace distlock::detail

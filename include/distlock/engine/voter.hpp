@@ -100,6 +100,10 @@ public:
         } else if (command.is(protocol::redlock::adopt_script) && !stays_away()) {
             vote_.may_hold = true; // the earlier owner may have reached it, even if we do not
         }
+        if (protocol::redlock::grants(command)) {
+            vote_.has_granted = false;
+            acquire_ticket_ = 0;
+        }
         vote_.is = vote::state::to_be_asked;
         code_ = round_code_ = command.code();
         was_told_ = false;
@@ -288,6 +292,7 @@ private:
             return;
         }
         ticket_ = conn_.sent();
+        acquire_ticket_ = grants ? ticket_ : acquire_ticket_;
         asked_at_ = now;
         vote_.become(vote::state::asked);
     }
@@ -329,6 +334,7 @@ private:
         if (!answer) {
             return;
         }
+        vote_.has_granted = vote_.has_granted || (conn_.received() == acquire_ticket_ && agrees(*answer));
         const auto error = answer->is_error() ? std::string_view{answer->text()} : std::string_view{};
         if (protocol::remedy_for(error) == protocol::remedy::whole_text) {
             taught_.clear();
@@ -392,12 +398,17 @@ private:
                 vote_.may_hold = false;
             }
         } else {
-            const bool says_no = answer->is_nil() || (answer->is_integer() && answer->as_integer() <= 0);
-            vote_.become(says_no ? vote::state::no : vote::state::yes);
-            vote_.may_hold = (vote_.may_hold || !says_no) && !protocol::redlock::gives_back(command);
+            const bool says_yes = agrees(*answer);
+            vote_.become(says_yes ? vote::state::yes : vote::state::no);
+            vote_.may_hold = (vote_.may_hold || says_yes) && !protocol::redlock::gives_back(command);
+            vote_.has_granted = vote_.has_granted || (says_yes && protocol::redlock::gives_back(command));
         }
         vote_.answer = std::move(*answer);
         return true;
+    }
+
+    static bool agrees(const reply& answer) noexcept {
+        return !answer.is_error() && !answer.is_nil() && !(answer.is_integer() && answer.as_integer() <= 0);
     }
 
     auto trouble() const { return last_error_of(conn_, "no connection"); }
@@ -413,6 +424,7 @@ private:
     time_point asked_at_{};                         // its patience counts from here
     time_point owes_since_{};                       // since when it owes us the next reply
     std::uint64_t ticket_ = 0;                      // of our last command
+    std::uint64_t acquire_ticket_ = 0;              // of our last acquire
     std::uint64_t failovers_ = 0;                   // at the last call of has_moved()
     bool was_told_ = false;                         // this round's release was sent to it
     bool may_rest_ = false;                         // in this round

@@ -33,8 +33,9 @@ struct vote {
     };
     state is = state::no_answer;
     reply answer{};
-    std::string why{};     ///< the reason for a refusal or a missing answer
-    bool may_hold = false; ///< it may hold our lock: it has answered no release since the last acquire
+    std::string why{};        ///< the reason for a refusal or a missing answer
+    bool may_hold = false;    ///< it may hold our lock: it has answered no release since the last acquire
+    bool has_granted = false; ///< the last acquire, as its answer has shown, however late, or the answer to its undo
 
     /// The number by which a master that votes against an acquire names the key that it has; 0 if it names none.
     std::int64_t key() const noexcept { return is == state::no ? answer.as_integer() : 0; }
