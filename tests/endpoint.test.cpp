@@ -51,6 +51,12 @@ TEST(Url, a_unix_socket_has_a_path_and_perhaps_a_database) {
     EXPECT_EQ(at.address(), "unix:/run/redis x.sock");
 }
 
+TEST(Url, a_socket_can_be_written_as_messages_show_it) {
+    EXPECT_EQ(parse_url("unix:/run/redis.sock").address(), "unix:/run/redis.sock");
+    EXPECT_EQ(parse_url("unix:/run/redis.sock?db=3").database, 3);
+    EXPECT_EQ(parse_url("unix:7000").host, "unix");
+}
+
 TEST(Url, the_parameter_overrides_the_database_in_the_path) { EXPECT_EQ(parse_url("redis://h/1?db=2").database, 2); }
 
 TEST(Url, a_host_and_a_port_need_no_scheme) {

@@ -87,19 +87,20 @@ inline bool ends_with_port(std::string_view text) noexcept {
 
 /// Reads `redis://[[user]:password@]host[:port][/db]`, `rediss://` (the same over TLS) and `unix://[[user]:password@]/path[?db=n]`.
 /// User, password and path may be percent-encoded, and an IPv6 host must be in brackets. `tcp://` means the same as `redis://`, and
-/// plain `host:port` works too. `?db=n` fits every scheme, and overrides `/db`. Throws errc::invalid_argument, without showing the URL,
-/// for anything else.
+/// plain `host:port` and `unix:/path` work too. `?db=n` fits every scheme, and overrides `/db`. Throws errc::invalid_argument, without
+/// showing the URL, for anything else.
 inline endpoint parse_url(std::string_view url) {
     using namespace std::string_view_literals;
     endpoint out;
     const auto colon = url.find("://");
+    const bool is_short_unix = colon == url.npos && url.starts_with("unix:/");
     const auto scheme = colon != url.npos ? url.substr(0, colon) : detail::ends_with_port(url) ? "redis"sv : ""sv;
-    const bool local = scheme == "unix"sv;
+    const bool local = scheme == "unix"sv || is_short_unix;
     out.tls = scheme == "rediss"sv;
     if (!local && !out.tls && scheme != "redis"sv && scheme != "tcp"sv) {
         detail::refuse_url("it is not host:port, and does not begin with redis://, rediss:// or unix://");
     }
-    auto rest = colon != url.npos ? url.substr(colon + 3) : url;
+    auto rest = colon != url.npos ? url.substr(colon + 3) : url.substr(is_short_unix ? "unix:"sv.size() : 0);
 
     std::string_view query;
     if (const auto mark = rest.find('?'); mark != rest.npos) {
