@@ -286,16 +286,24 @@ hiredis_options options_in(std::string& url) {
             detail::refuse_url("connections has to be a number from 1 on");
         }
     }
+    const auto ca_file = take_parameter(url, "ca_file");
+    const auto ca_directory = take_parameter(url, "ca_directory");
+    const bool names_authorities = ca_file || ca_directory;
     if (url.starts_with("rediss://") || url.starts_with("rediss+")) {
 #ifdef DISTLOCK_WITH_OPENSSL
-        options.tls = openssl{.ca_file = take_parameter(url, "ca_file").value_or(""),
-                              .ca_directory = take_parameter(url, "ca_directory").value_or(""),
+        if (names_authorities && ca_file.value_or("").empty() && ca_directory.value_or("").empty()) {
+            detail::refuse_url("ca_file or ca_directory is empty: to trust the system's authorities, leave it out");
+        }
+        options.tls = openssl{.ca_file = ca_file.value_or(""),
+                              .ca_directory = ca_directory.value_or(""),
                               .certificate_file = take_parameter(url, "certificate_file").value_or(""),
                               .key_file = take_parameter(url, "key_file").value_or(""),
                               .server_name = take_parameter(url, "server_name").value_or("")};
 #else
         detail::refuse_url("distlock::mutex was built without OpenSSL, which rediss:// needs");
 #endif
+    } else if (names_authorities) {
+        detail::refuse_url("ca_file and ca_directory are for TLS, so it has to begin with rediss:// or rediss+");
     }
     return options;
 }

@@ -357,7 +357,7 @@ void a_loss_can_end_the_program(const std::string& url) {
 void errors_say_what_to_do(distlock::server& redis, const std::string& url) {
     const auto bad = distlock::errc::invalid_argument;
     expect_failure(__LINE__, bad, {"redis://"}, [] { distlock::server{"http://:secret@host"}; });
-    expect_failure(__LINE__, bad, {"db"}, [] { distlock::server{"redis://host?ca_file=x"}; });
+    expect_failure(__LINE__, bad, {"db"}, [] { distlock::server{"redis://host?timeout=1"}; });
     expect_failure(__LINE__, bad, {"no name", "host:port/name"}, [] { distlock::server{"redis+sentinel://host"}; });
     expect_failure(__LINE__, bad, {"key is empty"}, [&] { distlock::mutex{redis, ""}; });
     distlock::mutex_options short_lived;

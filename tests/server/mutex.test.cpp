@@ -97,6 +97,16 @@ TEST(MutexUrls, a_password_with_a_question_mark_is_not_shown) {
     }
 }
 
+// As from a variable that is not set.
+TEST(MutexUrls, an_empty_list_of_authorities_does_not_mean_those_of_the_system) {
+    expect_refusal("rediss://127.0.0.1:1?ca_file=", "leave it out");
+    expect_refusal("rediss://127.0.0.1:1?ca_directory=", "leave it out");
+    const authority trusted;
+    EXPECT_NO_THROW(server{"rediss://127.0.0.1:1?ca_file=&ca_directory=" + trusted.ca_directory()});
+}
+
+TEST(MutexUrls, authorities_need_tls) { expect_refusal("redis://127.0.0.1:1?ca_file=secret", "rediss://"); }
+
 TEST(MutexUrls, are_not_cut_at_a_zero_octet) {
     EXPECT_THROW(server{std::string{"redis://127.0.0.1:1"} + '\0' + "/3"}, std::system_error);
 }
