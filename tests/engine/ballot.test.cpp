@@ -700,32 +700,48 @@ TEST_F(Ballot, shares_a_lost_place_with_the_other_waiters_for_that_key) {
     first.take_no_place_until(until);
     EXPECT_EQ(second.no_place_until(), until);
     EXPECT_EQ(elsewhere.no_place_until(), lease_clock::time_point{});
+    elsewhere.take_no_place_until(until + 1s);
+    EXPECT_EQ(second.no_place_until(), until) << "each key has its own";
 }
 
 TEST_F(Ballot, learns_of_a_grant_from_answers_that_come_too_late) {
+    c.is_down = true;
     for (const auto& at_b : {ok, busy, reply::error("OOM")}) {
         a.answers(ok, 2 * patience);
         b.answers(at_b, 2 * patience);
         ballot.emplace(masters, waiting(patience));
         time_for(acquire);
-        EXPECT_FALSE(ballot->was_granted());
+        EXPECT_EQ(ballot->last_acquire(), detail::granted::maybe);
         manual_clock::advance(patience);
         two_answer(reply::integer(0)); // the votes have run out
         time_for(release);
-        EXPECT_EQ(ballot->was_granted(), at_b == ok);
+        EXPECT_EQ(ballot->last_acquire(), at_b == ok ? detail::granted::yes : detail::granted::no);
     }
 }
 
+TEST_F(Ballot, an_answer_that_is_lost_may_have_been_a_grant) {
+    c.is_down = true;
+    a.answers(std::nullopt);
+    b.answers(std::nullopt, 2 * patience);
+    time_for(acquire);
+    two_answer(reply::integer(0));
+    manual_clock::advance(patience);
+    time_for(release);
+    EXPECT_EQ(ballot->last_acquire(), detail::granted::maybe);
+}
+
 TEST_F(Ballot, learns_of_a_grant_from_its_undo_and_forgets_it_at_the_next_acquire) {
+    c.is_down = true;
     two_answer(reply::error("upstream failure"));
     time_for(acquire);
+    EXPECT_EQ(ballot->last_acquire(), detail::granted::maybe);
     two_answer(reply::integer(1));
     time_for(release);
-    EXPECT_TRUE(ballot->was_granted());
+    EXPECT_EQ(ballot->last_acquire(), detail::granted::yes);
     a.answers(ok);
-    b.answers(busy);
+    b.is_down = true;
     time_for(acquire);
-    EXPECT_FALSE(ballot->was_granted());
+    EXPECT_EQ(ballot->last_acquire(), detail::granted::no);
 }
 
 TEST_F(Ballot, stays_blocked_if_a_round_is_lost_before_the_slow_master_is_due) {

@@ -33,7 +33,7 @@ public:
         std::error_code error{};
         milliseconds takes{0};
         std::int64_t obstacle = 0;
-        bool shows_a_grant = false; ///< for an undo: the acquire before it was granted after all
+        std::optional<detail::granted> shows{}; ///< for an undo: what it tells of the acquire before it
 
         round after(milliseconds time) const {
             auto later = *this;
@@ -56,7 +56,10 @@ public:
         plan.pop_front();
         obstacle_ = protocol::redlock::grants(command) ? last_.obstacle : obstacle_;
         const bool is_yes = last_.answer == reply::status("OK") || last_.answer.as_integer() > 0;
-        was_granted_ = protocol::redlock::grants(command) ? is_yes : was_granted_ || last_.shows_a_grant;
+        const auto answered = is_yes        ? detail::granted::yes
+                              : last_.error ? detail::granted::maybe
+                                            : detail::granted::no;
+        last_acquire_ = protocol::redlock::grants(command) ? answered : last_.shows.value_or(last_acquire_);
         manual_clock::advance(last_.takes);
         ec = last_.error;
         return last_.answer;
@@ -71,7 +74,7 @@ public:
     bool left_parts() const noexcept { return last_.left_parts; }
     bool is_split() const noexcept { return last_.is_split; }
     std::int64_t obstacle() const noexcept { return obstacle_; }
-    bool was_granted() const noexcept { return was_granted_; }
+    detail::granted last_acquire() const noexcept { return last_acquire_; }
     lease_clock::time_point no_place_until() const noexcept { return no_place_until_; }
     void take_no_place_until(lease_clock::time_point when) noexcept { no_place_until_ = when; }
     bool is_outstanding() const noexcept { return one_is_late; }
@@ -108,7 +111,7 @@ private:
 
     round last_{};
     std::int64_t obstacle_ = 0;
-    bool was_granted_ = false;
+    detail::granted last_acquire_ = detail::granted::no;
     lease_clock::time_point no_place_until_{};
 };
 
@@ -133,7 +136,8 @@ protected:
     const round busy{reply::integer(-7)}, outvoted{reply::integer(-7), true}, not_next{},
         split{.left_parts = true, .is_split = true};
     const round silence{.error = errc::unknown_outcome};
-    const round was_granted{.answer = reply::integer(1), .shows_a_grant = true};
+    const round was_granted{.answer = reply::integer(1), .shows = detail::granted::yes};
+    const round was_busy{.answer = reply::integer(-1), .shows = detail::granted::no};
     const std::string first_question = "acquire for 30000, rank -1 for 200";
     const std::string confirmation = "confirm for 30000, number 0";
     const std::string farewell = "hand over: give back, rank -1 for 1";
@@ -530,11 +534,39 @@ TEST_F(Election, the_second_grant_that_only_its_undo_shows_uses_the_place_up) {
     EXPECT_EQ(masters.ranks[34], -1);
 }
 
-TEST_F(Election, keeps_its_rank_through_outages_in_which_it_gets_no_grant) {
+TEST_F(Election, keeps_its_rank_if_late_answers_show_that_it_had_no_grant) {
+    masters.plan.assign(30, busy);
+    masters.plan.insert(masters.plan.end(), {silence, was_busy, busy, silence, was_busy, busy, granted, done});
+    lock.lock();
+    EXPECT_GT(masters.ranks.back(), 1500);
+}
+
+// Short votes are over before the undo arrives on a new connection.
+TEST_F(Election, the_second_question_whose_answers_never_come_uses_up_its_own_place_only) {
     masters.plan.assign(30, busy);
     masters.plan.insert(masters.plan.end(), {silence, done, busy, silence, done, busy, granted, done});
     lock.lock();
-    EXPECT_GT(masters.ranks.back(), 1500);
+    ASSERT_EQ(masters.ranks.size(), 35U);
+    EXPECT_GT(masters.ranks[32], 1500) << "once may be bad luck";
+    EXPECT_EQ(masters.ranks[34], -1);
+    EXPECT_EQ(masters.no_place_until(), lease_clock::time_point{});
+}
+
+TEST_F(Election, a_standby_does_not_give_up_over_short_outages) {
+    for (int outage = 0; outage < 8; ++outage) {
+        masters.plan.insert(masters.plan.end(), {not_next.after(6s), silence, done});
+    }
+    masters.plan.insert(masters.plan.end(), {granted, done});
+    lock.lock(ec);
+    EXPECT_FALSE(ec);
+}
+
+TEST_F(Election, grants_that_come_after_the_deadline_leave_the_other_waiters_their_places) {
+    for (int call = 0; call < 3; ++call) {
+        masters.plan = {silence.after(180ms), was_granted};
+        EXPECT_FALSE(lock.try_lock_for(180ms, ec));
+    }
+    EXPECT_EQ(masters.no_place_until(), lease_clock::time_point{});
 }
 
 TEST_F(Election, a_turn_that_was_wasted_before_it_last_got_the_lock_does_not_count) {
@@ -548,15 +580,17 @@ TEST_F(Election, a_turn_that_was_wasted_before_it_last_got_the_lock_does_not_cou
 }
 
 TEST_F(Election, has_no_place_after_another_waiter_of_the_quorum_has_wasted_two_turns) {
-    masters.plan = {numbered, silence.after(20ms), done, numbered, silence.after(20ms), done};
-    EXPECT_FALSE(fenced.try_lock_for(10ms, ec));
-    EXPECT_FALSE(fenced.try_lock_for(10ms, ec));
+    for (int turn = 0; turn < 2; ++turn) {
+        masters.plan = {numbered, silence, done.after(20ms)};
+        EXPECT_FALSE(fenced.try_lock_for(10ms, ec));
+    }
     masters.plan.assign(50, busy);
     masters.plan.insert(masters.plan.end(), {granted, done});
     lock.lock();
     ASSERT_EQ(masters.ranks.size(), 53U);
     EXPECT_EQ(masters.ranks[41], -1);
-    EXPECT_EQ(masters.ranks[42], 0);
+    EXPECT_GE(masters.ranks[42], 0);
+    EXPECT_LT(masters.ranks[42], 50);
 }
 
 TEST_F(Election, a_grant_that_outlasts_the_ttl_leaves_the_other_waiters_their_places) {

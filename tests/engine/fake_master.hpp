@@ -68,7 +68,7 @@ public:
         if (!answer) {
             ec = errc::unknown_outcome;
         }
-        return answer;
+        return answer.value_or(reply{}); // as our connections do
     }
     /// Advances the clock until one of them has a reply or a new connection, at most to `until`.
     static void wait_any(std::span<fake_master* const> several, time_point until) {

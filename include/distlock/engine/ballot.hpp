@@ -168,10 +168,8 @@ public:
     bool is_outstanding() const noexcept { return votes_.lack_an_answer() || votes_.have_an_unclear_error(); }
     /// True if some master does hold it for us, and as far as we know no other owner has a quorum.
     bool is_split() const noexcept { return is_split_; }
-    /// True if a quorum has granted the last acquire. If its answers were lost or late, that only shows after its undo.
-    bool was_granted() const noexcept {
-        return std::cmp_greater_equal(std::ranges::count(votes_.all, true, &vote::has_granted), votes_.needed());
-    }
+    /// Whether a quorum has granted the last acquire. If its answers were lost or late, its undo may show more.
+    granted last_acquire() const noexcept { return votes_.last_acquire(); }
     /// If we cannot win because some masters do not answer, and another one has had the same key for twice the patience, returns the hash of that
     /// key; otherwise 0. A rival would have given its vote back by now. Clients that reach more masters than we do may still be able to win.
     /// It is enough if another ballot of the quorum has found that out for our key.

@@ -8,6 +8,7 @@
 #include "distlock/engine/acquirer.hpp"
 #include "distlock/engine/hold.hpp"
 #include "distlock/engine/pacing.hpp"
+#include "distlock/engine/votes.hpp"
 #include "distlock/error.hpp"
 #include "distlock/protocol/command.hpp"
 #include "distlock/protocol/verdict.hpp"
@@ -87,15 +88,17 @@ private:
     }
 
     outcome vote(pacing<Retry>& pace, const std::stop_token& stop, std::error_code& ec) {
-        note_wasted_turn(pace); // the undo of the last vote may have shown that it was granted
+        note_wasted_turn(pace, granted::maybe); // the last vote has been undone, so no more will be known of it
         const auto lease_ends = validity(Clock::now(), this->options_.ttl);
         const auto met = base::attempt(pace, stop, ec);
         const auto now = Clock::now();
         const bool outlasts_ttl = ec == errc::lease_too_short && now >= lease_ends;
         is_cut_off_ = outlasts_ttl || (ec && ec != errc::lease_too_short);
-        failed_at_ = ec && !outlasts_ttl && !stop.stop_requested() ? std::optional{now} : std::nullopt;
-        note_wasted_turn(pace);
-        if (outlasts_ttl) { // its ttl is too short for the distance, which says nothing about other locks
+        // The caller's own limits say nothing about the other waiters of the quorum.
+        const bool had_time = !outlasts_ttl && !stop.stop_requested() && !pace.is_over(now);
+        failed_at_ = ec && had_time ? std::optional{now} : std::nullopt;
+        note_wasted_turn(pace, granted::yes);
+        if (outlasts_ttl) {
             wants_it_since_ = now + without_place;
             pace.granted_in_vain(now);
         }
@@ -103,17 +106,22 @@ private:
     }
 
     /// A waiter that cannot use its grants must not stay first. Their answers may get lost, or a master that it needs may fail every confirmation.
-    /// Once may be bad luck.
-    void note_wasted_turn(pacing<Retry>& pace) {
-        if (!failed_at_ || !this->server_.was_granted()) {
+    /// Once may be bad luck. A grant that is not certain may have been an outage, which must not add up until a standby gives up.
+    void note_wasted_turn(pacing<Retry>& pace, granted at_least) {
+        const auto known = this->server_.last_acquire();
+        if (!failed_at_ || known < at_least) {
             return;
         }
-        if (std::exchange(has_wasted_a_turn_, true)) {
-            wants_it_since_ = *failed_at_ + without_place;
-            this->server_.take_no_place_until(wants_it_since_);
-            pace.granted_in_vain(*failed_at_);
-        }
+        const auto when = *failed_at_;
         failed_at_.reset();
+        if (!std::exchange(has_wasted_a_turn_, true)) {
+            return;
+        }
+        wants_it_since_ = when + without_place;
+        if (known == granted::yes) {
+            this->server_.take_no_place_until(wants_it_since_);
+            pace.granted_in_vain(std::max(when, pace.begun()));
+        }
     }
 
     void note_busy(const reply& answer, pacing<Retry>& pace) override {

@@ -5,6 +5,7 @@
 #include "distlock/detail/limits.hpp"
 
 #include <algorithm>
+#include <array>
 #include <atomic>
 #include <chrono>
 #include <cstddef>
@@ -22,20 +23,28 @@ private:
     std::atomic<lease_clock::time_point> from_{};
 };
 
-/// The latest thing that a waiter has found out about a key, for the other waiters. Keys are told apart by their hash. If two threads mix up key
-/// and value, a waiter only loses its place. That is better than a mutex, which a forked child could inherit locked.
+/// What waiters have found out about their keys, for the other waiters. Keys are told apart by their hash. Two keys may share a slot; then the later
+/// finding counts. If two threads mix up key and value, a waiter only loses its place. That is better than a mutex, which a forked child could
+/// inherit locked.
 template <class Value>
-class finding {
+class findings {
 public:
     void note(std::size_t key, Value value) noexcept {
-        key_ = key;
-        value_ = value;
+        auto& its = slots_[key % slots_.size()];
+        its.key = key;
+        its.value = value;
     }
-    Value at(std::size_t key) const noexcept { return key_ == key ? value_.load() : Value{}; }
+    Value at(std::size_t key) const noexcept {
+        const auto& its = slots_[key % slots_.size()];
+        return its.key == key ? its.value.load() : Value{};
+    }
 
 private:
-    std::atomic<std::size_t> key_{0};
-    std::atomic<Value> value_{};
+    struct slot {
+        std::atomic<std::size_t> key{0};
+        std::atomic<Value> value{};
+    };
+    std::array<slot, 256> slots_{};
 };
 
 /// How long the rounds of a quorum wait for a master. As a rule that is quorum_options::patience. But where packets get lost, most masters are often
@@ -75,8 +84,8 @@ public:
 
     /// See ballot.
     /// @{
-    finding<std::int64_t> obstacle;
-    finding<time_point> no_place_until;
+    findings<std::int64_t> obstacle;
+    findings<time_point> no_place_until;
     /// @}
 
     /// The waits for a master that is connecting. Extensions give it less time than split votes do, so each kind decides for itself.

@@ -101,7 +101,7 @@ public:
             vote_.may_hold = true; // the earlier owner may have reached it, even if we do not
         }
         if (protocol::redlock::grants(command)) {
-            vote_.has_granted = false;
+            vote_.last_acquire = granted::no;
             acquire_ticket_ = 0;
         }
         vote_.is = vote::state::to_be_asked;
@@ -292,7 +292,10 @@ private:
             return;
         }
         ticket_ = conn_.sent();
-        acquire_ticket_ = grants ? ticket_ : acquire_ticket_;
+        if (grants) {
+            vote_.last_acquire = granted::maybe;
+            acquire_ticket_ = ticket_;
+        }
         asked_at_ = now;
         vote_.become(vote::state::asked);
     }
@@ -320,7 +323,8 @@ private:
     void read_late_replies() {
         for (auto before = conn_.received(); before < conn_.sent(); before = conn_.received()) {
             std::error_code lost;
-            note(conn_.try_receive(lost));
+            const auto answer = conn_.try_receive(lost);
+            note(answer, lost);
             if (conn_.received() == before) {
                 break;
             }
@@ -330,11 +334,13 @@ private:
 
     /// Notes what a reply says about the master, even if it comes too late to count. Otherwise a master that is always the last to answer could not
     /// tell us that it has forgotten a script, and would never vote again.
-    void note(const std::optional<reply>& answer) noexcept {
+    void note(const std::optional<reply>& answer, std::error_code lost) noexcept {
         if (!answer) {
             return;
         }
-        vote_.has_granted = vote_.has_granted || (conn_.received() == acquire_ticket_ && agrees(*answer));
+        if (conn_.received() == acquire_ticket_ && !lost && !protocol::is_from_a_proxy(*answer)) {
+            vote_.last_acquire = agrees(*answer) ? granted::yes : granted::no;
+        }
         const auto error = answer->is_error() ? std::string_view{answer->text()} : std::string_view{};
         if (protocol::remedy_for(error) == protocol::remedy::whole_text) {
             taught_.clear();
@@ -368,7 +374,7 @@ private:
         } else if (!answer) {
             return false;
         }
-        note(answer);
+        note(answer, ec);
         if (conn_.received() < ticket_) { // that was the end of an earlier command
             owes_since_ = Clock::now();
             return true;
@@ -401,7 +407,9 @@ private:
             const bool says_yes = agrees(*answer);
             vote_.become(says_yes ? vote::state::yes : vote::state::no);
             vote_.may_hold = (vote_.may_hold || says_yes) && !protocol::redlock::gives_back(command);
-            vote_.has_granted = vote_.has_granted || (says_yes && protocol::redlock::gives_back(command));
+            if (says_yes && protocol::redlock::gives_back(command)) {
+                vote_.last_acquire = granted::yes;
+            }
         }
         vote_.answer = std::move(*answer);
         return true;

@@ -20,6 +20,9 @@
 
 namespace distlock::detail {
 
+/// Whether an acquire was granted.
+enum class granted : std::uint8_t { no, maybe, yes };
+
 /// One master's answer to a command.
 struct vote {
     enum class state : std::uint8_t {
@@ -33,9 +36,9 @@ struct vote {
     };
     state is = state::no_answer;
     reply answer{};
-    std::string why{};        ///< the reason for a refusal or a missing answer
-    bool may_hold = false;    ///< it may hold our lock: it has answered no release since the last acquire
-    bool has_granted = false; ///< the last acquire, as its answer has shown, however late, or the answer to its undo
+    std::string why{};                  ///< the reason for a refusal or a missing answer
+    bool may_hold = false;              ///< it may hold our lock: it has answered no release since the last acquire
+    granted last_acquire = granted::no; ///< as its answer has shown, however late, or the answer to its undo
 
     /// The number by which a master that votes against an acquire names the key that it has; 0 if it names none.
     std::int64_t key() const noexcept { return is == state::no ? answer.as_integer() : 0; }
@@ -75,6 +78,15 @@ public:
             return std::ranges::any_of(all, [this](const vote& each) { return sharing(each) >= needed(); });
         }
         return open == 0 || yes >= needed() || (yes + open < needed() && yes + count(vote::state::no) >= needed());
+    }
+
+    /// Whether a majority has granted the last acquire.
+    granted last_acquire() const noexcept {
+        const auto yes = std::ranges::count(all, granted::yes, &vote::last_acquire);
+        const auto maybe = std::ranges::count(all, granted::maybe, &vote::last_acquire);
+        return std::cmp_greater_equal(yes, needed())           ? granted::yes
+               : std::cmp_greater_equal(yes + maybe, needed()) ? granted::maybe
+                                                               : granted::no;
     }
 
     /// True if another owner has the lock on so many masters that nobody else can have it.
