@@ -57,6 +57,15 @@ TEST(Url, a_socket_can_be_written_as_messages_show_it) {
     EXPECT_EQ(parse_url("unix:7000").host, "unix");
 }
 
+TEST(Url, an_unknown_parameter_is_not_blamed_on_the_database) {
+    try {
+        parse_url("redis://h?db=1&x=2");
+        ADD_FAILURE() << "accepted";
+    } catch (const std::system_error& error) {
+        EXPECT_NE(std::string{error.what()}.find("parameter that is unknown"), std::string::npos) << error.what();
+    }
+}
+
 TEST(Url, the_parameter_overrides_the_database_in_the_path) { EXPECT_EQ(parse_url("redis://h/1?db=2").database, 2); }
 
 TEST(Url, a_host_and_a_port_need_no_scheme) {

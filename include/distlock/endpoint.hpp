@@ -165,7 +165,7 @@ inline endpoint parse_url(std::string_view url) {
         detail::refuse_url("the host or the path has a %00 in it");
     }
     if (!query.empty()) {
-        if (!query.starts_with("db=")) {
+        if (!query.starts_with("db=") || query.find('&') != query.npos) {
             detail::refuse_url("it has a parameter that is unknown, or does not fit its scheme (db fits every one)");
         }
         out.database = detail::url_number(query.substr(3), 65535, bad_database);

@@ -288,22 +288,24 @@ hiredis_options options_in(std::string& url) {
     }
     const auto ca_file = take_parameter(url, "ca_file");
     const auto ca_directory = take_parameter(url, "ca_directory");
-    const bool names_authorities = ca_file || ca_directory;
+    const auto certificate_file = take_parameter(url, "certificate_file");
+    const auto key_file = take_parameter(url, "key_file");
+    const auto server_name = take_parameter(url, "server_name");
     if (url.starts_with("rediss://") || url.starts_with("rediss+")) {
 #ifdef DISTLOCK_WITH_OPENSSL
-        if (names_authorities && ca_file.value_or("").empty() && ca_directory.value_or("").empty()) {
+        if ((ca_file || ca_directory) && ca_file.value_or("").empty() && ca_directory.value_or("").empty()) {
             detail::refuse_url("ca_file or ca_directory is empty: to trust the system's authorities, leave it out");
         }
         options.tls = openssl{.ca_file = ca_file.value_or(""),
                               .ca_directory = ca_directory.value_or(""),
-                              .certificate_file = take_parameter(url, "certificate_file").value_or(""),
-                              .key_file = take_parameter(url, "key_file").value_or(""),
-                              .server_name = take_parameter(url, "server_name").value_or("")};
+                              .certificate_file = certificate_file.value_or(""),
+                              .key_file = key_file.value_or(""),
+                              .server_name = server_name.value_or("")};
 #else
         detail::refuse_url("distlock::mutex was built without OpenSSL, which rediss:// needs");
 #endif
-    } else if (names_authorities) {
-        detail::refuse_url("ca_file and ca_directory are for TLS, so it has to begin with rediss:// or rediss+");
+    } else if (ca_file || ca_directory || certificate_file || key_file || server_name) {
+        detail::refuse_url("it has a parameter for TLS, so it has to begin with rediss:// or rediss+");
     }
     return options;
 }
@@ -369,7 +371,9 @@ void check_password(const several_hosts& url) {
 }
 
 std::shared_ptr<shared_server> open(std::string url) {
-    check_password(several_hosts{url});
+    if (!url.starts_with("unix:/") || url.starts_with("unix://")) { // a plain path has no login
+        check_password(several_hosts{url});
+    }
     const auto options = options_in(url);
     const auto colon = url.find("://");
     const auto plus = std::min(url.find('+'), colon);

@@ -105,7 +105,13 @@ TEST(MutexUrls, an_empty_list_of_authorities_does_not_mean_those_of_the_system) 
     EXPECT_NO_THROW(server{"rediss://127.0.0.1:1?ca_file=&ca_directory=" + trusted.ca_directory()});
 }
 
-TEST(MutexUrls, authorities_need_tls) { expect_refusal("redis://127.0.0.1:1?ca_file=secret", "rediss://"); }
+TEST(MutexUrls, parameters_of_tls_need_its_scheme) {
+    for (const std::string name : {"ca_file", "ca_directory", "certificate_file", "key_file", "server_name"}) {
+        expect_refusal(("redis://127.0.0.1:1?" + name + "=secret").c_str(), "rediss://");
+    }
+}
+
+TEST(MutexUrls, the_path_of_a_socket_is_not_taken_for_a_password) { EXPECT_NO_THROW(server{"unix:/dir/a@b:1"}); }
 
 TEST(MutexUrls, are_not_cut_at_a_zero_octet) {
     EXPECT_THROW(server{std::string{"redis://127.0.0.1:1"} + '\0' + "/3"}, std::system_error);
