@@ -416,7 +416,7 @@ private:
     }
 
     static bool agrees(const reply& answer) noexcept {
-        return !answer.is_error() && !answer.is_nil() && !(answer.is_integer() && answer.as_integer() <= 0);
+        return !answer.is_error() && !answer.is_nil() && (!answer.is_integer() || answer.as_integer() > 0);
     }
 
     auto trouble() const { return last_error_of(conn_, "no connection"); }
