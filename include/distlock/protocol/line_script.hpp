@@ -54,7 +54,9 @@ local function look_at(i)
     if op ~= 'ask' and #KEYS == step and first.err and not first.err:find('WRONGTYPE') then call('zrange', lock, 0, 0) end
     local one = (first[1] or ''):sub(1, 50):gsub('^released%.', '') .. '|'
     local ends = tonumber(first[2] or 0)
-    if one:find(any_token .. '|') ~= 1 or ends < now / 2 or ends > 1e14 or call('pttl', lock) < 0 then
+    -- If somebody has taken its expiry away, only a holder knows that it is ours. Its renewal or release sets a new one.
+    if one:find(any_token .. '|') ~= 1 or ends < now / 2 or ends > 1e14 or
+        call('pttl', lock) < 0 and type(pcall_('zscore', lock, token)) ~= 'string' then
       return op == 'release' and held.err:find('WRONGTYPE') or call('get', lock)
     end
     call('zremrangebyscore', lock, '-inf', '(' .. now)
@@ -345,6 +347,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "8e538ad104b6f66a12078f379c35bab52f3a624e"};
+inline constexpr script line_script{line_text.text(), "c7f24508e82a823f1bde9af44c73ee058dfe2deb"};
 
 } // namespace distlock::protocol

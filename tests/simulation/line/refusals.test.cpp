@@ -186,6 +186,18 @@ TEST_F(LineRefusals, so_does_a_sorted_set_whose_members_resemble_tokens) {
     }
 }
 
+TEST_F(LineRefusals, holders_mend_a_key_that_somebody_has_made_persistent) {
+    const queued reader{"k", {}, queued::readers};
+    ASSERT_EQ(reader.acquired(ask(reader, me)), verdict::yes);
+    ASSERT_EQ(reader.acquired(ask(reader, other)), verdict::yes);
+    admin.execute({"PERSIST", "k"});
+    EXPECT_EQ(release(admin, reader, me), verdict::yes);
+    EXPECT_GT(admin.execute({"PTTL", "k"}).as_integer(), 0);
+    admin.execute({"PERSIST", "k"});
+    EXPECT_EQ(release(admin, reader, other), verdict::yes);
+    EXPECT_FALSE(exists("k"));
+}
+
 TEST_F(LineRefusals, a_foreign_key_does_not_keep_the_other_locks_from_being_released) {
     const queued both{std::vector<std::string>{"k", "l"}, {}};
     ASSERT_EQ(both.acquired(ask(both, me)), verdict::yes);
