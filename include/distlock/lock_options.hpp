@@ -40,7 +40,7 @@ struct lock_options {
     std::chrono::milliseconds replica_timeout = std::chrono::milliseconds{100};
     /// lock() fails when the server has given no useful answer for this long, or when grants that were lost, late or not replicated have kept coming
     /// for this long. `unlimited`: it keeps trying. It also limits try_lock(), release() and adopt(), so keep it above three of the connection's
-    /// command time-outs; otherwise a lost answer can leave the key taken for its ttl.
+    /// command time-outs; otherwise a lost answer can leave the key taken for its ttl. A last undo may take up to half of it more.
     std::chrono::milliseconds give_up_after = std::chrono::seconds{10};
     /// Is notified of what happens to the lock (observer.hpp). It must outlive the lock, and for an asio_lock the io_context. Null: no notifications.
     observer* observe = nullptr;

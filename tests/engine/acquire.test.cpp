@@ -556,6 +556,19 @@ TEST_F(Acquire, an_unreachable_server_is_told_apart_and_nothing_is_cleaned_up) {
     EXPECT_EQ(ec, errc::unreachable);
 }
 
+// Otherwise the key would stay taken for its ttl, although the server can be reached.
+TEST_F(Acquire, lock_finishes_its_last_undo_before_it_gives_up_if_the_server_has_answered_the_one_before) {
+    blocking_lock lock{redis, "k", {.ttl = 10s, .give_up_after = 4s}};
+    redis.expect(set(capture(token))).fails(errc::unknown_outcome).after(3500ms);
+    expect_release(token);
+    redis.expect(set(capture(token2))).fails(errc::unknown_outcome).after(1s);
+    redis.expect(del(same_as(token2))).fails(errc::unknown_outcome).after(100ms);
+    redis.expect(del(same_as(token2))).answers(yes());
+    lock.lock(ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(redis.steps_left(), 0U) << "the destructor may come much later";
+}
+
 TEST_F(Acquire, lock_goes_on_through_an_outage_and_gives_up_in_time) {
     blocking_lock lock{redis, "k", {.ttl = 10s, .give_up_after = 2s}};
     // Each refused attempt adds the next one to the script.

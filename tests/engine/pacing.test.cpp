@@ -301,6 +301,45 @@ TEST_F(Pacing, after_a_grant_that_does_not_count_it_repeats_only_one_attempt_wit
     }
 }
 
+TEST_F(Pacing, an_answered_undo_gives_the_next_attempt_and_its_undo_half_of_the_time_once_more) {
+    auto it = made(for_ever);
+    it.attempt(t0);
+    it.undone(t0 + 9s);
+    EXPECT_EQ(it.attempt(t0 + 9s), t0 + 14s);
+    EXPECT_TRUE(it.after_trouble(t0 + 10s - 1ns, 0, true));
+    EXPECT_FALSE(it.has_given_up());
+    EXPECT_TRUE(it.after_trouble(t0 + 14s - 1ns, 0, true));
+    EXPECT_TRUE(it.has_given_up());
+    EXPECT_FALSE(it.after_trouble(t0 + 11s, 0, false));
+    EXPECT_FALSE(it.after_trouble(t0 + 14s, 0, true));
+
+    auto timed = made(until(10s));
+    timed.undone(t0 + 9s);
+    EXPECT_EQ(timed.attempt(t0 + 9s), t0 + 10s) << "the caller's own deadline stays";
+}
+
+TEST_F(Pacing, lost_answers_count_as_one_outage_while_they_take_most_of_the_time) {
+    using duration = lease_clock::duration;
+    const auto gives_up = [&](int times, duration with_answers, duration without, duration later = {}) {
+        auto it = made(for_ever);
+        auto now = t0;
+        for (int i = 0; i < times; ++i) {
+            busy(it, now, with_answers);
+            it.attempt(now += with_answers);
+            it.undone(now += without);
+        }
+        it.answered();
+        return !it.after_trouble(now + later, 0);
+    };
+    EXPECT_TRUE(gives_up(11, 100ms, 900ms));
+    EXPECT_FALSE(gives_up(10, 100ms, 900ms));
+    EXPECT_TRUE(gives_up(20, 999ms, 2001ms));
+    EXPECT_FALSE(gives_up(20, 1s, 2s)) << "a server that comes and goes";
+    EXPECT_FALSE(gives_up(20, 100ms, 4900ms)) << "outages, not single answers";
+    EXPECT_TRUE(gives_up(11, 100ms, 900ms, 5s - 1ns));
+    EXPECT_FALSE(gives_up(11, 100ms, 900ms, 5s)) << "that is over";
+}
+
 TEST_F(Pacing, gives_up_after_grants_that_do_not_count_but_not_because_of_one_long_gap) {
     for (const auto& [gap, last] : {std::pair{1s, 11}, {4s, 4}, {5s, 3}, {3600s, 3}}) {
         auto it = made(for_ever);
