@@ -569,6 +569,19 @@ TEST_F(Acquire, lock_finishes_its_last_undo_before_it_gives_up_if_the_server_has
     EXPECT_EQ(redis.steps_left(), 0U) << "the destructor may come much later";
 }
 
+TEST_F(Acquire, also_if_the_one_before_needed_a_second_try) {
+    blocking_lock lock{redis, "k", {.ttl = 10s, .give_up_after = 4s}};
+    redis.expect(set(capture(token))).fails(errc::unknown_outcome).after(3s);
+    redis.expect(del(same_as(token))).fails(errc::unknown_outcome).after(100ms);
+    expect_release(token);
+    redis.expect(set(capture(token2))).fails(errc::unknown_outcome).after(1s);
+    redis.expect(del(same_as(token2))).fails(errc::unknown_outcome).after(100ms);
+    expect_release(token2);
+    lock.lock(ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_EQ(redis.steps_left(), 0U);
+}
+
 TEST_F(Acquire, lock_goes_on_through_an_outage_and_gives_up_in_time) {
     blocking_lock lock{redis, "k", {.ttl = 10s, .give_up_after = 2s}};
     // Each refused attempt adds the next one to the script.
