@@ -557,7 +557,7 @@ TEST_F(Acquire, an_unreachable_server_is_told_apart_and_nothing_is_cleaned_up) {
 }
 
 // Otherwise the key would stay taken for its ttl, although the server can be reached.
-TEST_F(Acquire, lock_finishes_its_last_undo_before_it_gives_up_if_the_server_has_answered_the_one_before) {
+TEST_F(Acquire, lock_finishes_its_last_undo_before_it_gives_up) {
     blocking_lock lock{redis, "k", {.ttl = 10s, .give_up_after = 4s}};
     redis.expect(set(capture(token))).fails(errc::unknown_outcome).after(3500ms);
     expect_release(token);
@@ -569,17 +569,34 @@ TEST_F(Acquire, lock_finishes_its_last_undo_before_it_gives_up_if_the_server_has
     EXPECT_EQ(redis.steps_left(), 0U) << "the destructor may come much later";
 }
 
-TEST_F(Acquire, also_if_the_one_before_needed_a_second_try) {
+TEST_F(Acquire, also_if_that_was_the_first_attempt_to_reach_the_server) {
     blocking_lock lock{redis, "k", {.ttl = 10s, .give_up_after = 4s}};
-    redis.expect(set(capture(token))).fails(errc::unknown_outcome).after(3s);
-    redis.expect(del(same_as(token))).fails(errc::unknown_outcome).after(100ms);
-    expect_release(token);
+    redis.expect(set(any())).fails(errc::unreachable).after(3500ms);
     redis.expect(set(capture(token2))).fails(errc::unknown_outcome).after(1s);
     redis.expect(del(same_as(token2))).fails(errc::unknown_outcome).after(100ms);
     expect_release(token2);
     lock.lock(ec);
     EXPECT_EQ(ec, errc::unknown_outcome);
     EXPECT_EQ(redis.steps_left(), 0U);
+}
+
+TEST_F(Acquire, lock_gives_up_on_steadily_lost_answers_whose_undos_need_a_second_try) {
+    blocking_lock lock{redis, "k", {.ttl = 10s, .give_up_after = 4s}, {1ms}};
+    for (int i = 1; i <= 4; ++i) {
+        redis.expect(set(any())).answers(reply::nil());
+        if (i != 3) {
+            redis.expect(ask()).answers(held_for(1000));
+        }
+        redis.expect(set(any())).fails(errc::unknown_outcome).after(1500ms);
+        redis.expect(del(any())).fails(errc::unknown_outcome);
+        redis.expect(del(any())).answers(yes());
+    }
+    for (int i = 0; i < 2; ++i) { // one is always repeated at once
+        redis.expect(set(any())).fails(errc::unknown_outcome);
+        redis.expect(del(any())).answers(yes());
+    }
+    lock.lock(ec);
+    EXPECT_EQ(ec, errc::unknown_outcome);
 }
 
 TEST_F(Acquire, lock_goes_on_through_an_outage_and_gives_up_in_time) {

@@ -301,21 +301,23 @@ TEST_F(Pacing, after_a_grant_that_does_not_count_it_repeats_only_one_attempt_wit
     }
 }
 
-TEST_F(Pacing, an_answered_undo_gives_the_next_attempt_and_its_undo_half_of_the_time_once_more) {
+TEST_F(Pacing, an_attempt_and_its_undo_get_half_of_the_time_even_if_less_is_left) {
     auto it = made(for_ever);
-    it.attempt(t0);
-    it.undone(t0 + 9s);
-    EXPECT_EQ(it.attempt(t0 + 9s), t0 + 14s);
+    EXPECT_EQ(it.undo(t0), t0 + 10s);
+    EXPECT_EQ(it.attempt(t0 + 9s), t0 + 10s);
+    EXPECT_EQ(it.undo(t0 + 10s), t0 + 14s);
     EXPECT_TRUE(it.after_trouble(t0 + 10s - 1ns, 0, true));
     EXPECT_FALSE(it.has_given_up());
     EXPECT_TRUE(it.after_trouble(t0 + 14s - 1ns, 0, true));
     EXPECT_TRUE(it.has_given_up());
     EXPECT_FALSE(it.after_trouble(t0 + 11s, 0, false));
     EXPECT_FALSE(it.after_trouble(t0 + 14s, 0, true));
+    it.attempt(t0 + 13s);
+    EXPECT_EQ(it.undo(t0 + 13s), t0 + 15s) << "one that is repeated at once gets no more";
 
     auto timed = made(until(10s));
-    timed.undone(t0 + 9s);
-    EXPECT_EQ(timed.attempt(t0 + 9s), t0 + 10s) << "the caller's own deadline stays";
+    timed.attempt(t0 + 9s);
+    EXPECT_EQ(timed.undo(t0 + 9s), t0 + 10s) << "the caller's own deadline stays";
 }
 
 TEST_F(Pacing, lost_answers_count_as_one_outage_while_they_take_most_of_the_time) {
