@@ -320,6 +320,14 @@ TEST_F(Pacing, an_attempt_and_its_undo_get_half_of_the_time_even_if_less_is_left
     EXPECT_EQ(timed.undo(t0 + 9s), t0 + 10s) << "the caller's own deadline stays";
 }
 
+TEST_F(Pacing, the_pause_of_the_retry_policy_is_no_outage_even_if_the_holder_stayed_unknown) {
+    auto it = made(for_ever);
+    busy(it, t0, 0ms);
+    it.exchange(t0);
+    EXPECT_EQ(after_busy(it, t0 + 1s), t0 + 1s + 1h);
+    EXPECT_EQ(it.attempt(t0 + 1s + 1h), t0 + 10s + 1h) << "the second without an answer still counts";
+}
+
 TEST_F(Pacing, lost_answers_count_as_one_outage_while_they_take_most_of_the_time) {
     using duration = lease_clock::duration;
     const auto gives_up = [&](int times, duration with_answers, duration without, duration later = {}) {

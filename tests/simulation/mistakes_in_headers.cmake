@@ -54,8 +54,8 @@ mistake(release_unconfirmed_is_done redis_lock engine/releaser.hpp "        retu
         "if (PLANTED(release_unconfirmed_is_done) && unconfirmed()) { settle_as(protocol::verdict::yes); }\n@TEXT@")
 mistake(refused_clean_up_is_paid redis_lock engine/releaser.hpp "if (!is_definite(found)) {"
         "if (!is_definite(found) && !(PLANTED(refused_clean_up_is_paid) && !ec)) {")
-mistake(waits_too_long redis_lock engine/pacing.hpp "return end_of_pause(now, wanted.length);"
-        "return end_of_pause(now, wanted.length) + std::chrono::seconds{PLANTED(waits_too_long) ? 1 : 0};")
+mistake(waits_too_long redis_lock engine/pacing.hpp "const auto wake = end_of_pause(now, wanted.length);"
+        "const auto wake = end_of_pause(now, wanted.length) + std::chrono::seconds{PLANTED(waits_too_long) ? 1 : 0};")
 
 # The lease.
 mistake(validity_from_the_reply redis_lock engine/lease.hpp "hold_.grant(granted.sent, now, options_.ttl);"
