@@ -63,6 +63,9 @@ public:
         return true;
     }
 
+    /// The same for a question that may have taken the lock, and got no answer.
+    bool keeps_place_after_lost_turn() noexcept { return keeps_place_unless(std::exchange(has_lost_a_turn_, true)); }
+
 private:
     struct place {
         lease_clock::time_point given_at;
@@ -70,7 +73,6 @@ private:
         std::int64_t behind;             ///< see protocol::queued::holders_ahead()
     };
 
-    bool keeps_place_after_lost_turn() noexcept { return keeps_place_unless(std::exchange(has_lost_a_turn_, true)); }
     bool keeps_place_unless(bool has_happened_before) noexcept {
         if (has_happened_before) {
             place_.reset();
