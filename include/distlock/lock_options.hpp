@@ -39,7 +39,8 @@ struct lock_options {
     /// How long to wait for the replicas: less than the ttl. Over a transport of your own or a wrapper, also less than its time-out.
     std::chrono::milliseconds replica_timeout = std::chrono::milliseconds{100};
     /// lock() fails when the server has given no useful answer for this long, or when grants that were lost, late or not replicated have kept coming
-    /// for this long. `unlimited`: it keeps trying. It also limits try_lock(), release() and adopt(), so keep it above three of the connection's
+    /// for this long, or lost answers that take over two thirds of the time.
+    /// `unlimited`: it keeps trying. It also limits try_lock(), release() and adopt(), so keep it above three of the connection's
     /// command time-outs; otherwise a lost answer can leave the key taken for its ttl. A last undo may take up to half of it more.
     std::chrono::milliseconds give_up_after = std::chrono::seconds{10};
     /// Is notified of what happens to the lock (observer.hpp). It must outlive the lock, and for an asio_lock the io_context. Null: no notifications.

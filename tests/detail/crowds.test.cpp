@@ -41,6 +41,14 @@ TEST(Crowds, one_for_each_key_has_the_turn) {
     EXPECT_TRUE(has_turn(other));
 }
 
+TEST(Crowds, remembers_when_a_turn_was_wasted_at_which_key) {
+    all_waiters waiting;
+    const lease_clock::time_point then{std::chrono::hours{1}};
+    waiting.note_wasted_turn("a", then);
+    EXPECT_EQ(waiting.wasted_turn_at("a"), then);
+    EXPECT_EQ(waiting.wasted_turn_at("b"), lease_clock::time_point{});
+}
+
 TEST(Crowds, remembers_which_key_was_contended) {
     all_waiters waiting;
     waiting.note_contended("a", true);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/findings.hpp"
 #include "distlock/detail/next_waiter.hpp"
 #include "distlock/detail/sleeper.hpp"
 
@@ -41,6 +42,16 @@ public:
     void note_contended(std::string_view key, bool is) noexcept {
         const auto hash = std::hash<std::string_view>{}(key);
         contended_[hash % contended_.size()] = is ? hash : 0;
+    }
+    /// @}
+
+    /// When one of them has last wasted its turn at this key.
+    /// @{
+    time_point wasted_turn_at(std::string_view key) const noexcept {
+        return wasted_turns_.at(std::hash<std::string_view>{}(key));
+    }
+    void note_wasted_turn(std::string_view key, time_point now) noexcept {
+        wasted_turns_.note(std::hash<std::string_view>{}(key), now);
     }
     /// @}
 
@@ -142,6 +153,7 @@ private:
     typename Clock::monitor monitor_;
     std::vector<place*> places_; // ordered by when they began to wait
     std::array<std::atomic<std::size_t>, 64> contended_{};
+    findings<time_point, 64> wasted_turns_;
 };
 
 } // namespace distlock::detail

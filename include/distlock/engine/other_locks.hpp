@@ -45,6 +45,10 @@ public:
     static bool was_contended(std::string_view /*key*/) noexcept { return false; }
     static void note_contended(std::string_view /*key*/, bool /*is*/) noexcept {}
 
+    /// When a waiter for the key has last wasted its turn; long ago if unknown.
+    static time_point wasted_turn_at(std::string_view /*key*/) noexcept { return {}; }
+    static void note_wasted_turn(std::string_view /*key*/, time_point /*now*/) noexcept {}
+
 private:
     lease_clock::duration latest_answer_{};
 };
@@ -75,6 +79,9 @@ public:
 
     bool was_contended(std::string_view key) { return over_.waiting().was_contended(key); }
     void note_contended(std::string_view key, bool is) { over_.waiting().note_contended(key, is); }
+
+    time_point wasted_turn_at(std::string_view key) { return over_.waiting().wasted_turn_at(key); }
+    void note_wasted_turn(std::string_view key, time_point now) { over_.waiting().note_wasted_turn(key, now); }
 
 private:
     auto& at_server_of([[maybe_unused]] std::string_view key) {

@@ -2,13 +2,12 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/findings.hpp"
 #include "distlock/detail/limits.hpp"
 
 #include <algorithm>
-#include <array>
 #include <atomic>
 #include <chrono>
-#include <cstddef>
 #include <cstdint>
 
 namespace distlock::detail {
@@ -21,30 +20,6 @@ public:
 
 private:
     std::atomic<lease_clock::time_point> from_{};
-};
-
-/// What waiters have found out about their keys, for the other waiters. Keys are told apart by their hash. Two keys may share a slot; then the later
-/// finding counts. If two threads mix up key and value, a waiter only loses its place. That is better than a mutex, which a forked child could
-/// inherit locked.
-template <class Value>
-class findings {
-public:
-    void note(std::size_t key, Value value) noexcept {
-        auto& its = slots_[key % slots_.size()];
-        its.key = key;
-        its.value = value;
-    }
-    Value at(std::size_t key) const noexcept {
-        const auto& its = slots_[key % slots_.size()];
-        return its.key == key ? its.value.load() : Value{};
-    }
-
-private:
-    struct slot {
-        std::atomic<std::size_t> key{0};
-        std::atomic<Value> value{};
-    };
-    std::array<slot, 256> slots_{};
 };
 
 /// How long the rounds of a quorum wait for a master. As a rule that is quorum_options::patience. But where packets get lost, most masters are often
