@@ -24,6 +24,7 @@
 #include <stdexcept>
 #include <string>
 #include <string_view>
+#include <system_error>
 #include <utility>
 
 namespace {
@@ -33,7 +34,12 @@ using asio::ip::tcp;
 
 asio::awaitable<std::string> visit(distlock::asio_pool& redis, std::string customer) {
     distlock::asio_lock lock{redis, "customer:" + customer, {.ttl = 10s}};
-    if (!co_await lock.async_try_lock_for(5s)) {
+    std::error_code ec;
+    const bool is_ours = co_await lock.async_try_lock_for(5s, asio::redirect_error(asio::use_awaitable, ec));
+    if (ec) { // the code alone names neither the key nor the server
+        throw std::runtime_error{lock.last_error()};
+    }
+    if (!is_ours) {
         co_return "503 Service Unavailable\r\nRetry-After: 1\r\n\r\n";
     }
     const auto file = "visits-" + customer;

@@ -38,6 +38,15 @@ for customer in unreadable unwritable; do
     expect "the status if the file is $customer" "$(get "${ports[0]}" /customers/$customer | awk 'NR == 1 { print $2 }')" 503
 done
 
+# The log names the key and the server's reason.
+logging=$((port + 4))
+"$1" "$logging" "unix://$folder/socket" 2>log &
+eventually answers "$logging"
+cli lpush customer:list x >/dev/null
+get "$logging" /customers/list >/dev/null
+expect_part 'the log' "$(<log)" 'WRONGTYPE'
+expect_part 'the log' "$(<log)" '"customer:list"'
+
 # It outlives more clients than it has descriptors for.
 if has_ubsan "$1"; then
     exit 0
