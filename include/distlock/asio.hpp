@@ -234,12 +234,18 @@ private:
         executor_type get_executor() const noexcept { return its->server->on->executor(); }
 
         template <class Handler>
-        void operator()(Handler handler) const {
+        void operator()(Handler handler) const& {
             const auto op =
                 std::make_shared<detail::handled_operation<Handler, Results...>>(its->server->on, std::move(handler));
             op->hear_cancellations();
             work::begin(its, typename work::template started<Results...>{op},
                         typename work::template body<Results...>{what()});
+        }
+        /// A coroutine keeps this object while it waits. Its frame may outlive the pool's io_context, and the lock's state must not.
+        template <class Handler>
+        void operator()(Handler handler) && {
+            const initiation used{std::move(*this)};
+            used(std::move(handler));
         }
 
         std::shared_ptr<state> its;

@@ -1645,6 +1645,29 @@ TEST(asio_context, AContextThatEndsDuringAPlannedFailoverLeavesNoKeyAtTheNextMas
     EXPECT_TRUE(test::eventually([&] { return replica.connect_admin().pttl("k") == -2; }));
 }
 
+// Otherwise the coroutine's frame would close the sockets when their io_context is gone.
+TEST(asio_context, ACoroutineThatWaitsOnAnotherContextDoesNotKeepTheConnection) {
+    const test::redis_server there;
+    auto asked = there.connect_admin();
+    asked.command({"SET", "k", "another owner"});
+    const auto shows = [&](const char* line) {
+        return asked.command({"INFO", "clients"}).text().find(line) != std::string::npos;
+    };
+    asio::io_context of_the_coroutine;
+    {
+        asio::io_context io;
+        asio_pool redis{io, there.url_unix()};
+        asio_lock lock{redis, "k"};
+        asio::co_spawn(of_the_coroutine, [&lock]() -> task { co_await lock.async_lock(); }, asio::detached);
+        of_the_coroutine.poll();
+        ASSERT_TRUE(test::eventually([&] {
+            io.run_for(20ms);
+            return shows("blocked_clients:1\r");
+        }));
+    }
+    EXPECT_TRUE(test::eventually([&] { return shows("connected_clients:1\r"); }));
+}
+
 TEST(asio_context, RepeatsAReleaseAtTheNextMasterForAsLongAsAnExtendedLeaseLasts) {
     const test::redis_server master;
     const test::redis_server replica{
