@@ -75,6 +75,21 @@ TEST_F(HiredisRef, LeavesTheContextToTheProgram) {
     EXPECT_EQ(ping(mine.get()), "PONG") << "afterwards";
 }
 
+// The context is broken by the time the server could say that it does not know the script.
+TEST_F(HiredisRef, ANewServerThatStallsCarriesOutTheReleaseLater) {
+    test::redis_server stalls;
+    const context mine{redisConnectUnix(stalls.socket_path().c_str()), &redisFree};
+    {
+        hiredis_ref conn{mine.get()};
+        redis_lock lock{conn, "k", {.ttl = 10min}};
+        lock.lock();
+        stalls.suspend();
+        lock.unlock();
+    }
+    stalls.resume();
+    EXPECT_TRUE(test::eventually([&] { return stalls.connect_admin().pttl("k") == -2; }));
+}
+
 TEST_F(HiredisRef, RefusesWhatIsNoContext) {
     EXPECT_THROW(hiredis_ref{nullptr}, std::system_error);
     auto mine = open();
