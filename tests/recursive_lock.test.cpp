@@ -118,6 +118,7 @@ TEST_F(RecursiveLock, does_not_begin_an_inner_section_of_a_lost_lease) {
     EXPECT_EQ(ec, errc::not_held);
     it.lock(ec);
     EXPECT_EQ(ec, errc::not_held);
+    EXPECT_EQ(it.last_error(), "\"k\": its lease was lost");
     try {
         it.lock();
         FAIL() << "entered again what is lost";
@@ -133,6 +134,7 @@ TEST_F(RecursiveLock, does_not_begin_an_inner_section_of_a_lost_lease) {
     redis.expect(set(capture(token2)));
     redis.expect(del(same_as(token2))).answers(yes());
     EXPECT_TRUE(it.try_lock()) << "a new hold";
+    EXPECT_EQ(it.last_error().find("was lost"), std::string::npos);
     EXPECT_TRUE(it.owns_lock());
     it.unlock();
 }

@@ -168,7 +168,7 @@ public:
     std::string last_error() const
         requires shows_error
     {
-        return lock_.last_error();
+        return is_refused_ ? complaint() : lock_.last_error();
     }
     /// @}
 
@@ -184,14 +184,19 @@ private:
             return true;
         }
         ec = errc::not_held;
+        is_refused_ = true;
         if (why != nullptr) {
-            *why = "again " + detail::in_quotes(key()) + ": its lease was lost";
+            *why = "again " + complaint();
         }
         return false;
     }
+    std::string complaint() const { return detail::in_quotes(key()) + ": its lease was lost"; }
 
     /// Unlocks one level and returns true if it was the last.
-    bool leaves_last() noexcept { return depth_ > 0 && --depth_ == 0; } // NOLINT(bugprone-inc-dec-in-conditions)
+    bool leaves_last() noexcept {
+        is_refused_ = false;
+        return depth_ > 0 && --depth_ == 0; // NOLINT(bugprone-inc-dec-in-conditions)
+    }
     /// The same, or there is no level and the last release may be repeated. Another recursive_lock may hold the wrapped lock by now.
     bool may_release() noexcept { return may_let_go() && depth_ > 0 ? leaves_last() : !lock_.owns_lock(); }
     /// False if the wrapped lock would ignore this thread. Then the level has to stay, or the owner's unlock() would do nothing either.
@@ -206,6 +211,7 @@ private:
     std::optional<Lock> own_;
     Lock& lock_;
     std::size_t depth_ = 0;
+    bool is_refused_ = false; // an inner level, since the last unlock
 };
 
 } // namespace distlock
