@@ -6,6 +6,7 @@
 #include "distlock/protocol/queued.hpp"
 #include "distlock/reply.hpp"
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <optional>
@@ -63,8 +64,17 @@ public:
         return true;
     }
 
-    /// The same for a question that may have taken the lock, and got no answer.
+    /// Called when a question may have taken the lock, and got no answer. Returns false from the second time on.
     bool keeps_place_after_lost_turn() noexcept { return keeps_place_unless(std::exchange(has_lost_a_turn_, true)); }
+
+    void note_wasted_turn(lease_clock::time_point now) noexcept { wasted_turn_at_ = now; }
+
+    /// Returns since when we count as waiting, given the latest wasted turn on our connection. If that was another waiter's, we begin anew: the same
+    /// would happen to us, and to all the others, one after the other. Our own turns are judged above.
+    lease_clock::time_point after_wasted_turn(lease_clock::time_point since,
+                                              lease_clock::time_point wasted_at) const noexcept {
+        return wasted_at == wasted_turn_at_ ? since : std::max(since, wasted_at);
+    }
 
 private:
     struct place {
@@ -85,6 +95,7 @@ private:
     bool has_lost_a_turn_ = false;
     std::optional<std::int64_t> lost_behind_;        // place::behind, from a lost answer until the next one
     std::optional<lease_clock::time_point> back_at_; // after the last absence, until that is forgiven
+    lease_clock::time_point wasted_turn_at_{};       // our latest
 };
 
 } // namespace distlock::detail
