@@ -46,7 +46,7 @@ namespace distlock {
 ///   stopped: a watchdog gives its `send` only half a second. And if its `await` takes a stop token, it should keep the stream for other commands
 ///   open at the deadline: a timed wait then leaves no time to reconnect.
 /// - `duration spare_time() const`: for a transport that cannot reconnect, so that a time-out breaks it for good. A waiting lock allows `await`
-///   to take this much longer than usual, and does not try again after an `ec`.
+///   to take this much longer than usual, and does not try again after an `ec`. Without a watchdog, extend() waits this long past the end of the lease.
 /// - `const void* unshared() const`: identifies the stream, for example by `this`. Any thread may call it. A lock then refuses a watchdog that
 ///   uses the same stream.
 /// - `C another() const`: returns one more connection to the same server, not yet connected. It may read only members that

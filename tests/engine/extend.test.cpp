@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: MIT
+#include "engine/fake_renewer.hpp"
 #include "engine/vocabulary.hpp"
 
 #include <string>
@@ -222,6 +223,34 @@ TEST_F(Extend, the_exchange_ends_with_a_shortened_lease_too) {
     EXPECT_EQ(manual_clock::now(), at(196ms));
     EXPECT_TRUE(stop.stop_requested());
     expect_release();
+}
+
+using ExtendOverFragileConnection = lock_test;
+
+// Giving up would break the connection, and then nothing could release the extended key.
+TEST_F(ExtendOverFragileConnection, waits_for_the_answer_beyond_the_end_of_the_lease) {
+    fragile_connection redis;
+    plain_lock<fragile_connection> lock{redis, "k", {.ttl = 10s}};
+    redis.expect(set(capture(token)));
+    lock.lock();
+    manual_clock::advance(lock.remaining() - 25ms);
+    redis.expect(extend_to("10000", same_as(token))).answers(yes()).after(40ms);
+    EXPECT_TRUE(lock.extend(ec));
+    EXPECT_EQ(redis.calls().back().deadline, manual_clock::start() + 10s - 102ms + fragile_connection::spare_time());
+    EXPECT_EQ(lock.remaining(), 10s - 102ms - 40ms);
+    redis.expect(del(same_as(token))).answers(yes());
+}
+
+TEST_F(ExtendOverFragileConnection, ends_with_the_lease_if_a_watchdog_has_to_tell_the_loss) {
+    fake_renewer watchdog;
+    fragile_connection redis;
+    plain_lock<fragile_connection> lock{redis, "k", {.ttl = 10s, .watchdog = &watchdog}};
+    redis.expect(set(capture(token)));
+    lock.lock();
+    redis.expect(extend_to("10000", same_as(token))).answers(yes());
+    EXPECT_TRUE(lock.extend(ec));
+    EXPECT_EQ(redis.calls().back().deadline, manual_clock::start() + 10s - 102ms);
+    redis.expect(del(same_as(token))).answers(yes());
 }
 
 TEST_F(Extend, to_a_moment_still_waits_for_the_answer) {

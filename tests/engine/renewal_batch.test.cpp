@@ -293,10 +293,7 @@ TEST_F(RenewalBatchInTurn, begins_no_further_renewal_when_it_is_hurried) {
     EXPECT_EQ(send(), confirmed_and_missed(1, 0));
 }
 
-struct connection_that_breaks_for_good : scripted_connection {
-    static lease_clock::duration spare_time() { return 1s; }
-};
-using RenewalBatchOverFragileConnection = batch_test<connection_that_breaks_for_good>;
+using RenewalBatchOverFragileConnection = batch_test<fragile_connection>;
 
 TEST_F(RenewalBatchOverFragileConnection, begins_no_renewal_that_would_probably_time_out) {
     expect_renewal("a").after(300ms);

@@ -312,4 +312,9 @@ struct uncounted_pipeline : scripted_pipeline {
 static_assert(connection<scripted_connection> && !pipelined_connection<scripted_connection>);
 static_assert(pipelined_connection<scripted_pipeline>);
 
+/// Says that a time-out breaks it for good, as a hiredis_ref does.
+struct fragile_connection : scripted_connection {
+    static lease_clock::duration spare_time() { return std::chrono::seconds{5}; }
+};
+
 } // namespace distlock::test

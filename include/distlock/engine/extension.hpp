@@ -59,7 +59,10 @@ private:
             write(command, std::max(ttl, std::chrono::ceil<milliseconds>(lease_.min_hold_ends() - sent)), shortens);
             auto before = hold_.begin_extension(sent, ttl);
             // The watchdog is paused, so we have to be back when a shortened lease ends, and tell the loss.
-            const auto deadline = std::min(before, std::max(hold_.valid_until(), sent + shortest_exchange));
+            auto deadline = std::min(before, std::max(hold_.valid_until(), sent + shortest_exchange));
+            if (lease_.options().watchdog == nullptr) {
+                deadline += server_.spare_time(); // a broken transport could not release the extended key
+            }
             reply answer;
             try {
                 const deadline_keeper on_time{std::same_as<Clock, lease_clock> && lease_.options().watchdog != nullptr};
