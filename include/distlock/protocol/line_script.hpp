@@ -209,7 +209,7 @@ local function overtaken_at(left)
   if type(held) ~= 'string' or held == 'released' then return 0 end
   local holder, ends = held:sub(1, 100), left < 0 and 0 or now + left
   local at, ended, before = (call('hget', asked, 'seen') or ''):match('(%d+) (%d+) (.*)')
-  if at and (holder ~= before or ends > ended + 5 and not holder:find(any_token)) then at = now end
+  if at and (holder ~= before or ends > ended + 5 and (holder .. '|'):find(any_token .. '|') ~= 1) then at = now end
   call('hset', asked, 'seen', (at or 0) .. ' ' .. ends .. ' ' .. holder)
   return tonumber(at or 0)
 end
@@ -347,6 +347,6 @@ return {1, fence}
 )";
 
 inline constexpr lua line_text{not_ours_source, line_source};
-inline constexpr script line_script{line_text.text(), "c7f24508e82a823f1bde9af44c73ee058dfe2deb"};
+inline constexpr script line_script{line_text.text(), "f542761f2a13b562dd869c92ab3d44987cfd1095"};
 
 } // namespace distlock::protocol

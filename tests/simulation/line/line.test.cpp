@@ -120,12 +120,15 @@ TEST_F(Line, a_reader_that_lacks_a_right_does_not_enter) {
 
 // Such clients wake nobody. They hold the lock for 180 ms out of every 200, with a new token each time or always with the same value.
 TEST_F(Line, a_waiter_finds_the_short_gaps_between_clients_that_only_use_set_nx) {
-    for (const bool has_tokens : {true, false}) {
+    using values = std::pair<std::string, std::string>;
+    const std::string hex(32, 'c');
+    for (const auto& [first, later] :
+         {values{hex, other}, {"1", "1"}, {hex + hex, hex + hex}, {"web-1:" + hex, "web-1:" + hex}}) {
         simulated_.run({"FLUSHALL"});
         for (std::int64_t ms = 0, asks_at = 10; asks_at > 0; ++ms, redis_.advance(1000)) {
-            ASSERT_LT(ms, 400) << has_tokens;
+            ASSERT_LT(ms, 400) << first;
             if (ms % 200 == 0) {
-                simulated_.run({"SET", "k", has_tokens ? std::to_string(ms) + other : "1", "NX", "PX", "60000"});
+                simulated_.run({"SET", "k", ms == 0 ? first : later, "NX", "PX", "60000"});
             } else if (ms % 200 == 180) {
                 simulated_.run({"DEL", "k"});
             }
