@@ -40,6 +40,7 @@ struct quorum_options {
 
 /// Several independent masters, for a redlock. A command goes to all of them at once, and the result is what a quorum (more than half of them)
 /// answers. One server is a quorum of one. A silent master delays extensions by the `patience`, and other commands by a few milliseconds.
+/// Rivals that split the other masters' votes can lose several times the `patience` to it.
 ///
 /// A redis_lock accepts a quorum for the sake of older programs, and polls. But its fencing numbers can go back, split votes of a fenced one stay for
 /// the ttl, and a late extension can cut a lease short: use a redlock. Readers, semaphores and multi_locks refuse a quorum.
