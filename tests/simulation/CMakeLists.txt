@@ -25,6 +25,7 @@ add_library(distlock_simulation_main OBJECT main.cpp)
 target_link_libraries(distlock_simulation_main PRIVATE distlock_simulation_world CLI11::CLI11 distlock_developer)
 add_executable(simulation ${workload_sources} $<TARGET_OBJECTS:distlock_simulation_main>)
 target_link_libraries(simulation PRIVATE distlock_simulation_world distlock_developer)
+set_target_properties(simulation PROPERTIES UNITY_BUILD_BATCH_SIZE 0) # each batch would compile most of the library again
 
 set_source_files_properties(redis/scripting.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON) # its class has anonymous members
 

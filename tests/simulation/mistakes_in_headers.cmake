@@ -179,6 +179,7 @@ set(sound_sources ${workload_sources})
 list(FILTER sound_sources EXCLUDE REGEX "mistakes_in_scripts|run_old_recipes")
 add_executable(simulation_with_mistakes ${sound_sources} ${copies}/registered.cpp
                                         $<TARGET_OBJECTS:distlock_simulation_main>)
+set_target_properties(simulation_with_mistakes PROPERTIES UNITY_BUILD_BATCH_SIZE 0)
 # The other headers by name: an include of "distlock/..." finds the copy first.
 target_include_directories(simulation_with_mistakes BEFORE PRIVATE ${copies})
 target_link_libraries(simulation_with_mistakes PRIVATE distlock_simulation_world distlock_developer)
