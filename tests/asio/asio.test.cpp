@@ -1395,7 +1395,10 @@ TEST_F(asio_test, LeavesNothingToWaitForInAForkedChild) {
         waiting->async_lock([&](std::error_code) { has_ended = true; });
         queued->async_try_lock_for(1h, [](std::error_code, bool) {});
     });
-    io.run_for(50ms);
+    ASSERT_TRUE(test::eventually([&] {
+        io.run_for(10ms);
+        return has("k:distlock.waiting{k}");
+    }));
     io.notify_fork(asio::io_context::fork_prepare);
     EXPECT_EQ(0, test::in_a_fork([&] {
                   io.notify_fork(asio::io_context::fork_child);
