@@ -10,11 +10,14 @@
 
 #include <hiredis/hiredis.h>
 #include <poll.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <array>
 #include <chrono>
 #include <csignal>
+#include <cstddef>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -88,6 +91,111 @@ TEST_F(HiredisRef, ANewServerThatStallsCarriesOutTheReleaseLater) {
     }
     stalls.resume();
     EXPECT_TRUE(test::eventually([&] { return stalls.connect_admin().pttl("k") == -2; }));
+}
+
+TEST_F(HiredisRef, AnAttemptThatTimesOutIsUndoneBehindIt) {
+    test::redis_server stalls;
+    const context mine{redisConnectUnix(stalls.socket_path().c_str()), &redisFree};
+    hiredis_ref conn{mine.get()};
+    redis_lock lock{conn, "k", {.ttl = 10min}};
+    stalls.suspend();
+    std::error_code ec;
+    EXPECT_FALSE(lock.try_lock_for(50ms, ec));
+    EXPECT_EQ(ec, errc::unknown_outcome);
+    EXPECT_NE(mine->err, 0);
+    stalls.resume();
+    auto admin = stalls.connect_admin();
+    EXPECT_TRUE(test::eventually([&] { return admin.calls("del") == 1; }));
+    EXPECT_EQ(admin.pttl("k"), -2);
+}
+
+TEST_F(HiredisRef, ALockIsReleasedAfterAnotherCommandHasTimedOut) {
+    auto mine = open();
+    hiredis_ref conn{mine.get()};
+    redis_lock lock{conn, "k", {.ttl = 10min}};
+    lock.lock();
+    suspend_server();
+    std::error_code ec;
+    run(conn, {"PING"}, ec, 30ms);
+    server().resume();
+    mine.reset(); // a program may get rid of a broken context before its guards end
+    EXPECT_EQ(lock.release(ec), release_outcome::unknown);
+    EXPECT_NE(ec, errc::unreachable) << "it was sent";
+    EXPECT_TRUE(test::eventually([&] { return number({"EXISTS", "k"}) == 0; }));
+}
+
+TEST_F(HiredisRef, ALockIsReleasedAfterItsScriptHasBrokenTheContext) {
+    const auto too_large = "return string.rep('x', " + std::to_string(detail::largest_reply + 1) + ")";
+    for (const auto& script : {"return redis.error_reply('READONLY account')"s, too_large}) {
+        const auto mine = open();
+        hiredis_ref conn{mine.get()};
+        redis_lock lock{conn, "k", {.ttl = 10min}};
+        lock.lock();
+        std::error_code ec;
+        lock.eval_if_held(script, {}, {}, ec);
+        EXPECT_NE(mine->err, 0) << script;
+        lock.unlock();
+        ASSERT_TRUE(test::eventually([&] { return number({"EXISTS", "k"}) == 0; })) << script;
+    }
+}
+
+TEST_F(HiredisRef, ABrokenStreamIsClosedByResetAndByTheDestructor) {
+    const auto is_closed = [](const context& which) {
+        char octet = 0;
+        return ::recv(which->fd, &octet, 1, MSG_DONTWAIT) == 0;
+    };
+    const auto first = open();
+    const auto second = open();
+    {
+        hiredis_ref conn{first.get()};
+        conn.drop();
+        EXPECT_FALSE(is_closed(first));
+        conn.reset(second.get());
+        EXPECT_TRUE(is_closed(first));
+        conn.drop();
+    }
+    EXPECT_TRUE(is_closed(second));
+}
+
+TEST_F(HiredisRef, ChildLeavesTheParentsBrokenStreamAlone) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get()};
+    conn.drop();
+    const std::array<std::string_view, 1> command{"PING"};
+    const auto child = ::fork();
+    ASSERT_GE(child, 0);
+    if (child == 0) {
+        const bool is_sent = conn.send_if_broken(command, lease_clock::now() + 1min);
+        conn.reset(mine.get());
+        ::_exit(is_sent ? 1 : 0);
+    }
+    int status = -1;
+    ASSERT_EQ(::waitpid(child, &status, 0), child);
+    EXPECT_EQ(status, 0);
+    EXPECT_TRUE(conn.send_if_broken(command, lease_clock::now() + 1min));
+}
+
+// The server would take the release for the rest of that command.
+TEST_F(HiredisRef, SendsNothingBehindHalfACommand) {
+    const std::string large(std::size_t{8} << 20, 'x');
+    const std::array<std::string_view, 2> half{"ECHO", large};
+    const std::array<std::string_view, 1> next{"PING"};
+    for (const bool is_broken_before : {false, true}) {
+        const auto mine = open();
+        hiredis_ref conn{mine.get(), 30ms};
+        suspend_server();
+        std::error_code ec;
+        if (is_broken_before) {
+            conn.drop();
+            EXPECT_FALSE(conn.send_if_broken(half, lease_clock::now() + 1min));
+        } else {
+            conn.execute(half, lease_clock::now() + 1min, ec);
+        }
+        server().resume();
+        pollfd entry{.fd = mine->fd, .events = POLLOUT, .revents = 0};
+        ASSERT_EQ(::poll(&entry, 1, 60'000), 1);
+        EXPECT_FALSE(conn.send_if_broken(next, lease_clock::now() + 1min));
+    }
 }
 
 TEST_F(HiredisRef, RefusesWhatIsNoContext) {
