@@ -23,9 +23,9 @@ namespace distlock {
 /// survives the loss of the others. (Redlock, https://redis.io/docs/latest/develop/use/patterns/distributed-locks/)
 ///
 /// A master that is down, silent or slow, or that refuses, counts as a vote against. It hardly delays the others, unless
-/// they are split between rivals. If there is no quorum, the votes are taken back on every master that was asked. With
-/// `fenced`, acquiring the lock takes a second round trip, which writes the fencing number to a quorum. To renew it, use a
-/// `watchdog<quorum<Conn>>`.
+/// rivals compete for them: then a silent one can cost several times the quorum's `patience`. If there is no quorum, the
+/// votes are taken back on every master that was asked. With `fenced`, acquiring the lock takes a second round trip, which
+/// writes the fencing number to a quorum. To renew it, use a `watchdog<quorum<Conn>>`.
 ///
 /// A master that has lost its data must stay offline for longer than the longest ttl, or two may own the lock. topologies.md explains why.
 ///
