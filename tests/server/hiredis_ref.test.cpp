@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: MIT
 #include <distlock/hiredis.hpp>
+#include <distlock/read_write_lock.hpp>
 #include <distlock/redis_lock.hpp>
 #include <distlock/watchdog.hpp>
 
@@ -18,6 +19,7 @@
 #include <chrono>
 #include <csignal>
 #include <cstddef>
+#include <deque>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -118,7 +120,6 @@ TEST_F(HiredisRef, ALockIsReleasedAfterAnotherCommandHasTimedOut) {
     std::error_code ec;
     run(conn, {"PING"}, ec, 30ms);
     server().resume();
-    mine.reset(); // a program may get rid of a broken context before its guards end
     EXPECT_EQ(lock.release(ec), release_outcome::unknown);
     EXPECT_NE(ec, errc::unreachable) << "it was sent";
     EXPECT_TRUE(test::eventually([&] { return number({"EXISTS", "k"}) == 0; }));
@@ -137,6 +138,35 @@ TEST_F(HiredisRef, ALockIsReleasedAfterItsScriptHasBrokenTheContext) {
         lock.unlock();
         ASSERT_TRUE(test::eventually([&] { return number({"EXISTS", "k"}) == 0; })) << script;
     }
+}
+
+// A server that cannot write a reply drops the commands that it has not read yet.
+TEST_F(HiredisRef, ManyReleasesGetThroughAlthoughTheProgramClosesItsContextAtOnce) {
+    {
+        const auto mine = open();
+        hiredis_ref conn{mine.get()};
+        std::deque<read_write_lock<hiredis_ref>> readers;
+        for (int n = 0; n < 40; ++n) {
+            readers.emplace_back(conn, "k" + std::to_string(n), lock_options{.ttl = 10min}).lock_shared();
+        }
+        conn.drop();
+    }
+    expect_no_keys();
+}
+
+TEST_F(HiredisRef, ABrokenStreamEndsWithItsContext) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get()};
+    const auto id = std::to_string(run(conn, {"CLIENT", "ID"}).as_integer());
+    conn.drop();
+    const int number = mine->fd;
+    ASSERT_EQ(redisReconnect(mine.get()), REDIS_OK);
+    EXPECT_TRUE(test::eventually([&] { return text({"CLIENT", "LIST", "ID", id}).empty(); }))
+        << "a full server needs the place for the new one";
+    ASSERT_EQ(mine->fd, number);
+    EXPECT_FALSE(conn.send_if_broken(std::array<std::string_view, 2>{"ECHO", "stray"}, lease_clock::now() + 1min));
+    conn.reset(mine.get());
+    EXPECT_EQ(ping(mine.get()), "PONG");
 }
 
 TEST_F(HiredisRef, ABrokenStreamIsClosedByResetAndByTheDestructor) {

@@ -58,8 +58,6 @@ public:
     static socket borrowed(int fd) noexcept { return socket{fd, false}; }
     /// Takes over a descriptor, and closes it.
     static socket owned(int fd) noexcept { return socket{fd, true}; }
-    /// Makes a second descriptor for the same socket. It is not open if the process has none left.
-    static socket copy_of(int fd) noexcept { return owned(::fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1)); }
     socket(socket&& other) noexcept
         : fd_{std::exchange(other.fd_, -1)}
         , owned_{other.owned_}
@@ -77,6 +75,8 @@ public:
 
     bool is_open() const noexcept { return fd_ >= 0; }
     int descriptor() const noexcept { return fd_; }
+    /// False if somebody has closed the descriptor, even if its number is in use again. Also false on a system whose sockets have no inode.
+    bool is_still_the_same() const noexcept { return is_open() && node_.number != 0 && node() == node_; }
 
     void close() noexcept {
         if (fd_ >= 0 && owned_ && node() == node_) {
@@ -95,7 +95,7 @@ public:
             sockaddr nowhere{};
             nowhere.sa_family = AF_UNSPEC;
             // On a copy, because ThreadSanitizer takes a connect(2) for a race with every other use of its descriptor.
-            const auto copy = copy_of(fd_);
+            const auto copy = owned(::fcntl(fd_, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
             [[maybe_unused]] const int refused = ::connect(copy.is_open() ? copy.fd_ : fd_, &nowhere, sizeof nowhere);
         }
     }
