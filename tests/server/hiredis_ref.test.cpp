@@ -4,6 +4,7 @@
 #include <distlock/redis_lock.hpp>
 #include <distlock/watchdog.hpp>
 
+#include "support/net.hpp"
 #include "support/redis_server.hpp"
 #include "support/server_test.hpp"
 #include "support/signal_storm.hpp"
@@ -21,9 +22,11 @@
 #include <cstddef>
 #include <deque>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <utility>
 
 namespace distlock {
 namespace {
@@ -152,6 +155,41 @@ TEST_F(HiredisRef, ManyReleasesGetThroughAlthoughTheProgramClosesItsContextAtOnc
         conn.drop();
     }
     expect_no_keys();
+}
+
+/// Returns what a peer receives of an attempt that times out, and of its undo. With `is_held_up`, TCP cannot deliver them until the client has left.
+std::string delivered_of_an_attempt(bool is_held_up, bool closes_context) {
+    const auto listener = test::listen_tcp(0);
+    const int little = 1;
+    ::setsockopt(listener.get(), SOL_SOCKET, SO_RCVBUF, &little, sizeof little);
+    context mine{redisConnect("127.0.0.1", test::port_of(listener)), &redisFree};
+    const int much = 1 << 17;
+    ::setsockopt(mine->fd, SOL_SOCKET, SO_SNDBUF, &much, sizeof much);
+    const auto peer = test::accept_from(listener);
+    const std::string filler(is_held_up ? 16'384 : 0, '\n');
+    EXPECT_EQ(::send(mine->fd, filler.data(), filler.size(), MSG_DONTWAIT), std::ssize(filler));
+    std::optional<hiredis_ref> conn{std::in_place, mine.get(), 300ms};
+    std::error_code ec;
+    EXPECT_FALSE((redis_lock{*conn, "k"}.try_lock(ec)));
+    closes_context ? mine.reset() : conn.reset();
+    std::string all;
+    auto reader = detail::socket::borrowed(peer.get());
+    std::array<char, 4096> buffer{};
+    int error = 0;
+    while (const auto count = reader.receive(buffer, lease_clock::now() + 1min, error)) {
+        all.append(buffer.data(), count);
+    }
+    EXPECT_NE(error, ETIMEDOUT);
+    return all;
+}
+
+// After an outage the server would answer the attempt, get a reset from the closed socket, and never see the undo.
+TEST_F(HiredisRef, AnAttemptThatHasNotArrivedIsDiscardedWithTheStream) {
+    for (const bool closes_context : {false, true}) {
+        EXPECT_EQ(delivered_of_an_attempt(true, closes_context).find("SET"), std::string::npos) << closes_context;
+        EXPECT_TRUE(delivered_of_an_attempt(false, closes_context).ends_with(".asked{k}\r\n"))
+            << "the whole undo, " << closes_context;
+    }
 }
 
 TEST_F(HiredisRef, ABrokenStreamEndsWithItsContext) {

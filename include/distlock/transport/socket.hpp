@@ -86,12 +86,17 @@ public:
     }
     /// As in stream. (shutdown(2) wakes a thread that waits for the socket, which close(2) does not.)
     void interrupt() const noexcept { ::shutdown(fd_, SHUT_RDWR); }
+    /// Returns true if none of the last `count` octets has been delivered. Then close(2) will discard them, by a linger time of 0.
+    bool discard_on_close(std::size_t count) const noexcept {
+        const bool discards = on_this_system::unacknowledged(fd_) >= count;
+        const linger not_at_all{.l_onoff = discards ? 1 : 0, .l_linger = 0};
+        ::setsockopt(fd_, SOL_SOCKET, SO_LINGER, &not_at_all, sizeof not_at_all);
+        return discards;
+    }
     /// As in stream. Connecting to AF_UNSPEC resets the connection at once (connect(2)), even if a forked child has a copy of the
-    /// socket. Some kernels refuse that while another thread waits for it: then the linger time of 0 makes close(2) do it.
+    /// socket. Some kernels refuse that while another thread waits for it: then close(2) does it.
     void discard_undelivered(std::size_t count) const noexcept {
-        if (on_this_system::unacknowledged(fd_) >= count) {
-            const linger not_at_all{.l_onoff = 1, .l_linger = 0};
-            ::setsockopt(fd_, SOL_SOCKET, SO_LINGER, &not_at_all, sizeof not_at_all);
+        if (discard_on_close(count)) {
             sockaddr nowhere{};
             nowhere.sa_family = AF_UNSPEC;
             // On a copy, because ThreadSanitizer takes a connect(2) for a race with every other use of its descriptor.
