@@ -27,7 +27,8 @@ enum class errc { // NOLINT(performance-enum-size): std::error_code holds an int
     /// A stop was requested while waiting. Nothing is left on the server, except for a place in line if it refuses writes. That expires.
     cancelled,
     /// The server's answer came when the lease was already over: the ttl is too short for this connection. The lock was released,
-    /// except by adopt(): that leaves the token valid for another try.
+    /// except by adopt(): that leaves the token valid for another try. A contended redlock also fails like this, whatever its ttl, if the masters
+    /// slow down between the two rounds of its last attempt: their first votes only last a moment.
     lease_too_short,
     /// The lock is not held, or its lease was lost: nothing was done.
     not_held,
