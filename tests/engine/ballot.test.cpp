@@ -622,6 +622,23 @@ TEST_F(Ballot, is_blocked_once_the_same_key_has_been_in_its_way_for_twice_its_pa
     EXPECT_FALSE(is_blocked_after(0s, ok, 8));
 }
 
+TEST_F(Ballot, keeps_its_obstacle_if_the_deadline_comes_before_a_slow_masters_answer) {
+    const auto vote = [&](lease_clock::duration limit) {
+        a.answers(ok);
+        b.answers(reply::integer(-7));
+        time_for(acquire, limit);
+        manual_clock::advance(2 * patience);
+    };
+    c.is_down = true;
+    vote(10s);
+    vote(10s);
+    ASSERT_EQ(ballot->obstacle(), -7);
+    c.is_down = false;
+    c.answers(ok, 50ms);
+    vote(20ms);
+    EXPECT_EQ(ballot->obstacle(), -7);
+}
+
 TEST_F(Ballot, does_not_begin_again_for_a_rivals_vote_while_the_old_keys_master_is_kept_for_another) {
     const auto obstacle_after = [&](const reply& at_a, const reply& at_b) {
         a.answers(at_a);

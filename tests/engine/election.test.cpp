@@ -434,6 +434,20 @@ TEST_F(Election, names_its_obstacle_and_takes_no_other_place_when_it_gives_votes
                                   "acquire for 250, rank 96 for 250 behind -7", confirmation}));
 }
 
+TEST_F(Election, loses_its_place_if_a_wait_ends_behind_an_obstacle) {
+    const auto next_rank_after = [&](const round& last) {
+        elected_lock again{masters};
+        masters.plan = {busy, last.after(60ms)};
+        EXPECT_FALSE(again.try_lock_for(100ms));
+        masters.plan = {busy, granted, done};
+        EXPECT_TRUE(again.try_lock_for(1s));
+        return masters.ranks.back();
+    };
+    EXPECT_EQ(next_rank_after({.left_parts = true, .is_split = true, .obstacle = -7}), -1);
+    EXPECT_GE(next_rank_after({.left_parts = true, .is_split = true}), 0);
+    EXPECT_GE(next_rank_after({.obstacle = -7}), 0) << "it had no votes, so it has kept nobody out";
+}
+
 TEST_F(Election, does_not_count_a_pause_as_time_without_an_answer) {
     elected_lock impatient{masters, {.give_up_after = 1s}};
     masters.plan = {busy, busy, busy, granted, done};

@@ -394,7 +394,8 @@ private:
 
     void note_obstacle() noexcept {
         old_keys_.note(votes_, looked_at_);
-        const auto found = old_keys_.obstacle(votes_, open(looked_at_), looked_at_ - 2 * patience_, obstacle_);
+        const auto in_time = looked_at_ < deadline_ ? open(looked_at_) : 0; // a later answer would not help us
+        const auto found = old_keys_.obstacle(votes_, in_time, looked_at_ - 2 * patience_, obstacle_);
         if (std::exchange(obstacle_, found) != 0 || found != 0) {
             of_quorum_->obstacle.note(key_, found);
         }

@@ -98,8 +98,12 @@ private:
         const bool had_time = !outlasts_ttl && !stop.stop_requested() && !pace.is_over(now);
         failed_at_ = ec && had_time ? std::optional{now} : std::nullopt;
         note_wasted_turn(pace, granted::yes);
-        if (outlasts_ttl) {
+        // Waits that are too short to outvote an old key must not add up to a rank. It would keep out those that can win.
+        const bool lacks_time = pace.is_over(now) && this->server_.is_split() && this->server_.obstacle() != 0;
+        if (outlasts_ttl || lacks_time) {
             wants_it_since_ = now + without_place;
+        }
+        if (outlasts_ttl) {
             pace.granted_in_vain(now);
         }
         return met;
