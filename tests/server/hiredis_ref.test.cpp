@@ -143,6 +143,18 @@ TEST_F(HiredisRef, ALockIsReleasedAfterItsScriptHasBrokenTheContext) {
     }
 }
 
+// After an outage, TCP may need a while to deliver what was sent before. The program may close its context right after the release.
+TEST_F(HiredisRef, TheFirstReleasesOverABrokenStreamWaitAsLongAsAnyCommand) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get(), 200ms};
+    suspend_server();
+    conn.drop();
+    const auto begun = lease_clock::now();
+    EXPECT_TRUE(conn.send_if_broken(std::array<std::string_view, 1>{"PING"}, begun + 1min));
+    EXPECT_GE(lease_clock::now() - begun, 200ms);
+    server().resume();
+}
+
 // A server that cannot write a reply drops the commands that it has not read yet.
 TEST_F(HiredisRef, ManyReleasesGetThroughAlthoughTheProgramClosesItsContextAtOnce) {
     {
