@@ -3,9 +3,12 @@
 
 #include "engine/vocabulary.hpp"
 
+#include "distlock/detail/crowds.hpp"
+
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <initializer_list>
 #include <map>
 #include <span>
 #include <stop_token>
@@ -61,6 +64,49 @@ TEST_F(Exchange, a_command_is_one_exchange_with_the_callers_deadline) {
     EXPECT_EQ(way.call(command, deadline, ec), reply::integer(5));
     EXPECT_FALSE(ec) << "cleared";
     EXPECT_EQ(redis.calls()[0].deadline, deadline);
+}
+
+/// A connection that other locks use too. Runs `meanwhile` while the next EVAL is on its way.
+struct shared_connection : scripted_connection {
+    reply execute(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
+        auto answer = scripted_connection::execute(argv, deadline, ec);
+        if (argv[0] == "EVAL" && meanwhile) {
+            std::exchange(meanwhile, nullptr)();
+        }
+        return answer;
+    }
+    detail::crowds<lease_clock>& waiting() { return shared; }
+
+    detail::crowds<lease_clock> shared;
+    std::function<void()> meanwhile;
+};
+
+TEST_F(Exchange, does_not_send_a_text_that_is_on_its_way_for_another_lock) {
+    shared_connection common;
+    const auto run = [&](std::string_view who) {
+        protocol::command command;
+        command.call(sample, {"k"}).add(who);
+        EXPECT_EQ(detail::exchange{common}.call(command, deadline, ec), reply::integer(1)) << who;
+    };
+    const auto expect_text_after = [&](std::initializer_list<reply> refusals, const char* who) {
+        for (const auto& each : refusals) {
+            common.expect(by_sha1(sample, who)).answers(each);
+        }
+        common.expect(by_text(sample, who)).answers(reply::integer(1));
+    };
+    expect_text_after({no_script()}, "first");
+    common.expect(by_sha1(sample, "follows")).answers(no_script());
+    common.expect(by_sha1(sample, "follows")).answers(reply::integer(1));
+    expect_text_after({no_script(), no_script()}, "overtakes");
+    expect_text_after({reply::error("ERR unknown command 'EVALSHA'")}, "has no hashes");
+    expect_text_after({no_script()}, "later");
+    common.meanwhile = [&] {
+        run("follows");
+        run("overtakes");
+        run("has no hashes");
+    };
+    run("first");
+    run("later");
 }
 
 TEST_F(Exchange, a_script_that_is_not_known_is_sent_once_by_its_text) {

@@ -32,6 +32,8 @@ public:
     std::atomic<lease_clock::duration> latest_answer{lease_clock::duration::zero()};
     /// Whether too few replicas have confirmed the latest grant to one of them.
     std::atomic<bool> lacked_replicas{false};
+    /// The script whose text one of them is sending, or nullptr. Only a hint: scripts push each other out.
+    std::atomic<const void*> text_under_way{nullptr};
 
     /// Whether the last thread that asked for this key had to wait. Only a hint: keys that share a slot push each other out.
     /// @{
