@@ -20,6 +20,7 @@
 #include <chrono>
 #include <csignal>
 #include <cstddef>
+#include <cstdint>
 #include <deque>
 #include <memory>
 #include <optional>
@@ -202,6 +203,39 @@ TEST_F(HiredisRef, AnAttemptThatHasNotArrivedIsDiscardedWithTheStream) {
         EXPECT_TRUE(delivered_of_an_attempt(false, closes_context).ends_with(".asked{k}\r\n"))
             << "the whole undo, " << closes_context;
     }
+}
+
+TEST_F(HiredisRef, TheDestructorRepeatsARefusedReleaseOverTheBrokenStream) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get()};
+    {
+        redis_lock lock{conn, "k", {.ttl = 10min}};
+        lock.lock();
+        ask({"REPLICAOF", "127.0.0.1", std::to_string(server().port())});
+        lock.unlock();
+        ask({"REPLICAOF", "NO", "ONE"});
+        EXPECT_NE(mine->err, 0);
+        EXPECT_EQ(number({"EXISTS", "k"}), 1);
+    }
+    expect_no_keys();
+}
+
+TEST_F(HiredisRef, AFullSocketDoesNotLoseTheReleasesThatItHasTaken) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get()};
+    const std::string large(9000, 'x');
+    const std::array<std::string_view, 3> command{"APPEND", "sent", large};
+    const auto before = commands("append");
+    suspend_server();
+    conn.drop();
+    std::uint64_t sent = 0;
+    while (conn.send_if_broken(command, lease_clock::now())) {
+        ++sent;
+    }
+    server().resume();
+    EXPECT_GT(sent, 2U);
+    EXPECT_TRUE(test::eventually([&] { return commands("append") == before + sent; }));
+    ask({"DEL", "sent"});
 }
 
 TEST_F(HiredisRef, ABrokenStreamEndsWithItsContext) {
