@@ -47,8 +47,6 @@ namespace distlock {
 ///   open at the deadline: a timed wait then leaves no time to reconnect.
 /// - `duration spare_time() const`: for a transport that cannot reconnect, so that a time-out breaks it for good. A waiting lock allows `await`
 ///   to take this much longer than usual, and does not try again after an `ec`. Without a watchdog, extend() waits this long past the end of the lease.
-/// - `bool send_if_broken(argv, deadline)`: for such a transport, too. Gets a release that `execute` could not send, writes it to the broken stream if
-///   that still takes it, and returns whether it has. The reply is not used. Without this member the key stays until the transport works again.
 /// - `const void* unshared() const`: identifies the stream, for example by `this`. Any thread may call it. A lock then refuses a watchdog that
 ///   uses the same stream.
 /// - `C another() const`: returns one more connection to the same server, not yet connected. It may read only members that

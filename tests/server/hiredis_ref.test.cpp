@@ -53,6 +53,14 @@ protected:
         freeReplyObject(answer);
         return text;
     }
+
+    /// Releases a token of the key "k", as a lock would.
+    static std::error_code release(hiredis_ref& over, std::string_view token, lease_clock::duration patience = 1min) {
+        const std::array<std::string_view, 5> argv{"EVAL", protocol::exclusive::release_script.text, "1", "k", token};
+        std::error_code ec;
+        over.execute(argv, lease_clock::now() + patience, ec);
+        return ec;
+    }
 };
 
 TEST_F(HiredisRef, WorksOverAnyContextOfTheProgram) {
@@ -124,9 +132,13 @@ TEST_F(HiredisRef, ALockIsReleasedAfterAnotherCommandHasTimedOut) {
     std::error_code ec;
     run(conn, {"PING"}, ec, 30ms);
     server().resume();
-    EXPECT_EQ(lock.release(ec), release_outcome::unknown);
-    EXPECT_NE(ec, errc::unreachable) << "it was sent";
-    EXPECT_TRUE(test::eventually([&] { return number({"EXISTS", "k"}) == 0; }));
+    EXPECT_EQ(lock.release(ec), release_outcome::released);
+    EXPECT_FALSE(ec);
+    EXPECT_EQ(number({"DEL", "k"}), 0);
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_TRUE(lock.last_error().ends_with("no reply in time; reconnect the redisContext and call reset()"))
+        << lock.last_error();
 }
 
 TEST_F(HiredisRef, ALockIsReleasedAfterItsScriptHasBrokenTheContext) {
@@ -151,9 +163,35 @@ TEST_F(HiredisRef, TheFirstReleasesOverABrokenStreamWaitAsLongAsAnyCommand) {
     suspend_server();
     conn.drop();
     const auto begun = lease_clock::now();
-    EXPECT_TRUE(conn.send_if_broken(std::array<std::string_view, 1>{"PING"}, begun + 1min));
+    EXPECT_EQ(release(conn, "token"), errc::unknown_outcome);
     EXPECT_GE(lease_clock::now() - begun, 200ms);
     server().resume();
+}
+
+// Its copies would leave no room in the socket for the releases of other locks.
+TEST_F(HiredisRef, AReleaseIsNotRepeatedWhileItIsUnanswered) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get()};
+    suspend_server();
+    for (const auto* const token : {"breaks the stream", "comes later"}) {
+        EXPECT_EQ(release(conn, token, 20ms), errc::unknown_outcome);
+        EXPECT_EQ(release(conn, token, 20ms), errc::unreachable);
+    }
+    server().resume();
+    EXPECT_TRUE(test::eventually([&] { return !release(conn, "comes later"); })) << "now it may be repeated";
+}
+
+TEST_F(HiredisRef, ALateReplyIsNotTakenForThatOfARelease) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get()};
+    redis_lock lock{conn, "k", {.ttl = 10min}};
+    lock.lock();
+    ask({"SET", "k", "another owner"});
+    ask({"CLIENT", "PAUSE", "300", "WRITE"});
+    std::error_code ec;
+    run(conn, {"EVAL", "return 1", "0"}, ec, 10ms);
+    EXPECT_NE(lock.release(ec), release_outcome::released);
+    EXPECT_EQ(number({"DEL", "k"}), 1);
 }
 
 // A server that cannot write a reply drops the commands that it has not read yet.
@@ -220,22 +258,55 @@ TEST_F(HiredisRef, TheDestructorRepeatsARefusedReleaseOverTheBrokenStream) {
     expect_no_keys();
 }
 
+TEST_F(HiredisRef, TheDestructorRepeatsARefusedUndoOverTheBrokenStream) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get()};
+    {
+        redis_lock lock{conn, "k", {.ttl = 10min}};
+        ask({"ACL", "SETUSER", "default", "-eval"});
+        const auto before = text({"INFO", "errorstats"});
+        suspend_server();
+        std::error_code ec;
+        EXPECT_FALSE(lock.try_lock_for(50ms, ec));
+        server().resume();
+        EXPECT_TRUE(test::eventually([&] { return text({"INFO", "errorstats"}) != before; }));
+        ask({"ACL", "SETUSER", "default", "+eval"});
+        EXPECT_EQ(number({"EXISTS", "k"}), 1);
+    }
+    EXPECT_EQ(number({"DEL", "k"}), 0);
+}
+
+TEST_F(HiredisRef, ClearingTheErrorDoesNotGiveOurLateReplyToAnybody) {
+    const auto mine = open();
+    hiredis_ref conn{mine.get()};
+    hiredis_ref another{mine.get()};
+    suspend_server();
+    std::error_code ec;
+    run(conn, {"BLPOP", "list", "0"}, ec, 30ms);
+    server().resume();
+    mine->err = 0;
+    run(another, {"PING"}, ec, 30ms);
+    EXPECT_EQ(ec, errc::unreachable);
+    ask({"RPUSH", "list", "late"});
+    mine->err = 0;
+    EXPECT_EQ(redisCommand(mine.get(), "PING"), nullptr);
+    EXPECT_NE(mine->err, 0);
+}
+
 TEST_F(HiredisRef, AFullSocketDoesNotLoseTheReleasesThatItHasTaken) {
     const auto mine = open();
     hiredis_ref conn{mine.get()};
     const std::string large(9000, 'x');
-    const std::array<std::string_view, 3> command{"APPEND", "sent", large};
-    const auto before = commands("append");
+    const auto before = commands("eval");
     suspend_server();
     conn.drop();
     std::uint64_t sent = 0;
-    while (conn.send_if_broken(command, lease_clock::now())) {
+    while (release(conn, large + std::to_string(sent), {}) == errc::unknown_outcome) {
         ++sent;
     }
     server().resume();
     EXPECT_GT(sent, 2U);
-    EXPECT_TRUE(test::eventually([&] { return commands("append") == before + sent; }));
-    ask({"DEL", "sent"});
+    EXPECT_TRUE(test::eventually([&] { return commands("eval") == before + sent; }));
 }
 
 TEST_F(HiredisRef, ABrokenStreamEndsWithItsContext) {
@@ -248,7 +319,7 @@ TEST_F(HiredisRef, ABrokenStreamEndsWithItsContext) {
     EXPECT_TRUE(test::eventually([&] { return text({"CLIENT", "LIST", "ID", id}).empty(); }))
         << "a full server needs the place for the new one";
     ASSERT_EQ(mine->fd, number);
-    EXPECT_FALSE(conn.send_if_broken(std::array<std::string_view, 2>{"ECHO", "stray"}, lease_clock::now() + 1min));
+    EXPECT_EQ(release(conn, "stray"), errc::unreachable);
     conn.reset(mine.get());
     EXPECT_EQ(ping(mine.get()), "PONG");
 }
@@ -275,40 +346,34 @@ TEST_F(HiredisRef, ChildLeavesTheParentsBrokenStreamAlone) {
     const auto mine = open();
     hiredis_ref conn{mine.get()};
     conn.drop();
-    const std::array<std::string_view, 1> command{"PING"};
     const auto child = ::fork();
     ASSERT_GE(child, 0);
     if (child == 0) {
-        const bool is_sent = conn.send_if_broken(command, lease_clock::now() + 1min);
+        const bool is_sent = release(conn, "token") != errc::unreachable;
         conn.reset(mine.get());
         ::_exit(is_sent ? 1 : 0);
     }
     int status = -1;
     ASSERT_EQ(::waitpid(child, &status, 0), child);
     EXPECT_EQ(status, 0);
-    EXPECT_TRUE(conn.send_if_broken(command, lease_clock::now() + 1min));
+    EXPECT_NE(release(conn, "token"), errc::unreachable);
 }
 
 // The server would take the release for the rest of that command.
 TEST_F(HiredisRef, SendsNothingBehindHalfACommand) {
     const std::string large(std::size_t{8} << 20, 'x');
-    const std::array<std::string_view, 2> half{"ECHO", large};
-    const std::array<std::string_view, 1> next{"PING"};
     for (const bool is_broken_before : {false, true}) {
         const auto mine = open();
         hiredis_ref conn{mine.get(), 30ms};
         suspend_server();
-        std::error_code ec;
         if (is_broken_before) {
             conn.drop();
-            EXPECT_FALSE(conn.send_if_broken(half, lease_clock::now() + 1min));
-        } else {
-            conn.execute(half, lease_clock::now() + 1min, ec);
         }
+        EXPECT_TRUE(release(conn, large));
         server().resume();
         pollfd entry{.fd = mine->fd, .events = POLLOUT, .revents = 0};
         ASSERT_EQ(::poll(&entry, 1, 60'000), 1);
-        EXPECT_FALSE(conn.send_if_broken(next, lease_clock::now() + 1min));
+        EXPECT_EQ(release(conn, "next"), errc::unreachable);
     }
 }
 

@@ -1,12 +1,15 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/detail/number.hpp"
 #include "distlock/protocol/command.hpp"
 #include "distlock/protocol/exclusive.hpp"
 #include "distlock/protocol/hand_over_script.hpp"
 #include "distlock/protocol/line_script.hpp"
 #include "distlock/protocol/redlock.hpp"
 
+#include <cstddef>
+#include <optional>
 #include <span>
 #include <string_view>
 
@@ -21,6 +24,20 @@ inline const script* script_of_release(std::span<const std::string_view> argv) n
         }
     }
     return nullptr;
+}
+
+/// Returns the token that this command releases. Empty for any other command, and for a release without its script's text.
+inline std::string_view released_token(std::span<const std::string_view> argv) noexcept {
+    const auto* const which = script_of_release(argv);
+    const auto keys = which != nullptr && argv.size() > 2 ? detail::number_in<std::size_t>(argv[2]) : std::nullopt;
+    if (!keys || *keys >= argv.size() - 3) {
+        return {};
+    }
+    const auto arguments = argv.subspan(3 + *keys);
+    if (which != &line_script) {
+        return arguments[0];
+    }
+    return arguments.size() > 1 && arguments[0] == "release" ? arguments[1] : std::string_view{};
 }
 
 } // namespace distlock::protocol
