@@ -437,6 +437,26 @@ TEST(SentinelSlow, a_watchdog_follows_the_master_too) {
     EXPECT_EQ(lock.release(), release_outcome::released);
 }
 
+// Waiting for them with the lock taken would look like a pause, after which the release waits for them again.
+TEST(Sentinel, an_extra_connection_follows_the_shared_one_while_they_hang) {
+    const redis_server master;
+    const redis_server replica{{.args = {"--replicaof", "127.0.0.1", std::to_string(master.port())}}};
+    sentinel names{master.port(), 1};
+    sentinel_connection redis{std::vector{names.url()}, "mymaster"};
+    ASSERT_TRUE((redis_lock{redis, "first"}.try_lock_for(20s)));
+    names.suspend();
+    auto admin = master.connect_admin();
+    const auto has_waited_apart = [&] {
+        redis_lock lock{redis, "k", {.replicas = 1}};
+        std::error_code ec;
+        lock.try_lock(ec);
+        lock.release(ec); // so the last command of the shared connection is no WAIT
+        return admin.command({"CLIENT", "LIST"}).text().contains("cmd=wait");
+    };
+    EXPECT_TRUE(eventually(has_waited_apart, 20s));
+    names.resume();
+}
+
 TEST(Sentinel, a_lock_that_needs_replicas_leaves_a_master_that_has_lost_them) {
     const redis_server old_master;
     const redis_server new_master;

@@ -67,6 +67,19 @@ TEST_F(MasterCheck, asks_twice_a_second_and_in_one_thread_for_all) {
     }
 }
 
+TEST_F(MasterCheck, trusts_the_master_only_while_it_is_in_use_and_not_replaced) {
+    clock::time += 499ms;
+    EXPECT_TRUE(check.trusted().master);
+    clock::time += 1ms;
+    EXPECT_FALSE(check.trusted().master);
+    meanwhile = [&] { EXPECT_FALSE(check.trusted().master) << "no answer yet"; };
+    after(0ms);
+    EXPECT_TRUE(check.trusted().master);
+    answer.master->port = 1;
+    after(500ms);
+    EXPECT_FALSE(check.trusted().master);
+}
+
 TEST_F(MasterCheck, asks_another_sentinel_once_if_the_master_has_no_replicas) {
     check.doubt_master();
     EXPECT_EQ(after(499ms), "");

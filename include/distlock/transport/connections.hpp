@@ -54,7 +54,8 @@ public:
         }
         if (idle_.empty()) {
             idle_.reserve(made_ + 1); // so that give_back() cannot fail
-            auto made = std::make_unique<conversation<Clock>>(to_.for_waiting());
+            auto made =
+                std::make_unique<conversation<Clock>>(to_.for_waiting([this] { return common.trusted_master(); }));
             ++made_;
             return made;
         }

@@ -4,6 +4,7 @@
 #include "distlock/clock.hpp"
 #include "distlock/detail/sleeper.hpp"
 #include "distlock/endpoint.hpp"
+#include "distlock/transport/search_result.hpp"
 #include "distlock/transport/session.hpp"
 
 #include <algorithm>
@@ -39,6 +40,16 @@ public:
     /// Those of the last login.
     const endpoint& master() const noexcept { return master_; }
     std::optional<std::uint64_t> epoch() const noexcept { return epoch_; }
+
+    /// The master and its epoch if a command could go there now without waiting for the sentinels; otherwise no master.
+    search_result trusted() const {
+        search_result found;
+        if (!is_leaving_ && !is_in_doubt() && Clock::now() - used_at_ < interval) {
+            found.master = master_;
+            found.epoch = epoch_;
+        }
+        return found;
+    }
 
     /// True if a check has found another master since the last login.
     bool is_leaving() const noexcept { return is_leaving_; }
