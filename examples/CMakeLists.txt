@@ -12,7 +12,12 @@ set(seckill_targets CLI11::CLI11)
 set(with_lock_packages CLI11 libcli11-dev)
 set(with_lock_targets CLI11::CLI11)
 
+set(DISTLOCK_EXAMPLES "." CACHE STRING "Which examples to build: a regular expression for their names")
+
 function(distlock_example name)
+    if(NOT name MATCHES "${DISTLOCK_EXAMPLES}")
+        return()
+    endif()
     distlock_can_build(example "the example ${name}" DISTLOCK_BUILD_EXAMPLES ${${name}_packages})
     if(example)
         add_executable(${name} ${ARGN})

@@ -24,7 +24,9 @@
 function(distlock_test_program target label shards)
     add_executable(${target} ${ARGN})
     target_link_libraries(${target} PRIVATE distlock_test_support GTest::gtest_main distlock_developer)
-    target_precompile_headers(${target} PRIVATE ${PROJECT_SOURCE_DIR}/tests/precompiled.hpp)
+    if(NOT CMAKE_UNITY_BUILD) # which leaves too few files to pay for it
+        target_precompile_headers(${target} PRIVATE ${PROJECT_SOURCE_DIR}/tests/precompiled.hpp)
+    endif()
     set_target_properties(${target} PROPERTIES UNITY_BUILD_BATCH_SIZE 0)
     distlock_shards(${target} ${label} ${shards} "-${slow_tests}")
 endfunction()

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "contract/subject.hpp"
+#include "support/rounds.hpp"
 #include "support/server_test.hpp"
 
 #include <distlock/error.hpp>
@@ -156,7 +157,7 @@ TYPED_TEST_P(LockContract, ExcludesEveryClientThatSetsTheKey) {
 }
 
 #ifdef DISTLOCK_THOROUGH_TESTS
-inline constexpr int rounds_of_a_process = 250;
+inline constexpr int rounds_of_a_process = test::rounds(250);
 #else
 inline constexpr int rounds_of_a_process = 40;
 #endif

@@ -30,9 +30,14 @@ set_target_properties(simulation PROPERTIES UNITY_BUILD_BATCH_SIZE 0) # each bat
 set_source_files_properties(redis/scripting.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON) # its class has anonymous members
 
 # The faster the simulation runs, the more it finds, so it is optimised even in a debug build. That has to include all
-# its targets, because the linker may pick any copy of an inline function.
+# its targets, because the linker may pick any copy of an inline function. Under sanitizers it runs few seeds,
+# and -O2 would cost more time than it saves.
+set(optimised -O2)
+if(DISTLOCK_SANITIZE)
+    set(optimised -O1)
+endif()
 foreach(target IN ITEMS distlock_simulated_redis distlock_simulation_world distlock_simulation_main simulation)
-    target_compile_options(${target} PRIVATE -O2)
+    target_compile_options(${target} PRIVATE ${optimised})
 endforeach()
 
 # Each random command goes to a redis-server too, and the replies are compared.

@@ -10,6 +10,7 @@
 #include "simulation/redis/real_client.hpp"
 #include "simulation/redis/server.hpp"
 #include "support/redis_server.hpp"
+#include "support/rounds.hpp"
 
 #include <gtest/gtest.h>
 
@@ -59,7 +60,7 @@ protected:
 };
 
 TEST_F(Line, keeps_the_order_and_its_keys_whatever_clients_do) {
-    for (std::uint64_t seed = 1; seed <= 1000; ++seed) {
+    for (std::uint64_t seed = 1; seed <= test::rounds(1000U); ++seed) {
         ASSERT_EQ(run_random_clients(seed, simulated_), "");
     }
 }
@@ -78,7 +79,7 @@ TEST_F(Line, does_the_same_on_a_real_server) {
                                std::ranges::sort(names);
                                return names;
                            }};
-    for (std::uint64_t seed = 1; seed <= 30; ++seed) {
+    for (std::uint64_t seed = 1; seed <= test::rounds(30U); ++seed) {
         ASSERT_EQ(run_random_clients(seed, real), "");
     }
 }
