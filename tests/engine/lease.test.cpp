@@ -73,6 +73,27 @@ protected:
     std::optional<lease_over<entrusting_pipeline>> lease;
 };
 
+/// Time passes between any two readings.
+struct ticking_clock : manual_clock {
+    static time_point now() {
+        advance(1ms);
+        return manual_clock::now();
+    }
+};
+
+TEST_F(BareLease, a_loss_has_been_told_when_it_is_first_not_owned) {
+    for (const auto ttl : {100ms, 101ms}) { // so that the lease ends after an odd and an even number of readings
+        detail::lease<protocol::exclusive, scripted_connection, ticking_clock> its{blocking, "k", {.ttl = ttl}};
+        grant(its);
+        const auto over = its.stop_token();
+        while (its.is_owned()) {
+        }
+        EXPECT_TRUE(over.stop_requested());
+        blocking.expect(del("t")).answers(gone());
+        its.release(ec);
+    }
+}
+
 // ---- constructing
 
 TEST_F(BareLease, a_renewer_of_the_programs_own_serves_one_server_and_a_quorum) {
