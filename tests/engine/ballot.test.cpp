@@ -354,6 +354,24 @@ TEST_F(Ballot, waits_a_second_for_connections_that_it_needs_but_only_once) {
     EXPECT_EQ(time_for(acquire), patience);
 }
 
+TEST_F(Ballot, of_a_client_that_is_cut_off_keeps_its_vote_for_a_second_only_once_for_all_lock_objects) {
+    const auto of_quorum = waiting(patience);
+    b.connects_in(1h);
+    c.connects_in(1h);
+    const auto try_with_a_new_one = [&] {
+        ballot.emplace(masters, of_quorum);
+        a.answers(ok);
+        return time_for(acquire);
+    };
+    EXPECT_GE(try_with_a_new_one(), 1s);
+    for (int i = 0; i < 5; ++i) {
+        manual_clock::advance(500ms);
+        EXPECT_LT(try_with_a_new_one(), 2 * patience);
+    }
+    manual_clock::advance(1s);
+    EXPECT_GE(try_with_a_new_one(), 1s) << "the masters may be back, and far away";
+}
+
 // Otherwise a lock that is tried now and then, over connections that are closed in between, would never get over an outage.
 TEST_F(Ballot, waits_for_them_again_after_a_pause) {
     a.is_down = true;

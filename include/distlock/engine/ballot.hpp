@@ -294,7 +294,11 @@ private:
             return {};
         }
         const bool has_nothing_to_release = protocol::redlock::gives_back(*command_) && !one.may_hold() && answers > 0;
-        const auto rest = std::max<lease_clock::duration>(patience_, longest_connecting - one.waited_for());
+        // Otherwise each new lock object of a client that is cut off would keep its votes from everybody for a second.
+        const bool is_hopeless = protocol::redlock::grants(*command_) && votes_.count(vote::state::yes) > 0 &&
+                                 !of_quorum_->for_a_majority.is_worth_it(begun_);
+        const auto waited = is_hopeless ? longest_connecting : one.waited_for();
+        const auto rest = std::max<lease_clock::duration>(patience_, longest_connecting - waited);
         return one.is_connecting() && !has_nothing_to_release ? std::min(longest, begun_ + rest) : time_point{};
     }
 
@@ -362,6 +366,9 @@ private:
                 of_quorum_->prolong(begun_ + took);
             }
         }
+        if (answers < votes_.needed() && protocol::redlock::grants(*command_)) {
+            note_missing_connections(begun_ + took);
+        }
         const bool fails_to_take_it = yes < votes_.needed() && protocol::redlock::grants(*command_);
         left_parts_ = fails_to_take_it && (yes > 0 || votes_.lack_an_answer());
         is_split_ = fails_to_take_it && yes > 0 && !votes_.is_held();
@@ -383,6 +390,15 @@ private:
             stage_ = stage::restoring;
             set_patience(of_quorum_->usual()); // the lease is running, and does not depend on the other masters
             protocol::redlock::allow_rejoining(*command_, 2 * patience_);
+        }
+    }
+
+    /// Once a whole second has not been enough to connect, the long wait stays off for as long as rounds keep failing like this.
+    void note_missing_connections(time_point now) noexcept {
+        const auto enough =
+            of_quorum_->for_a_majority.is_worth_it(begun_) ? longest_connecting : lease_clock::duration{1};
+        if (std::ranges::any_of(masters_, [enough](const auto& each) { return each.waited_for() >= enough; })) {
+            of_quorum_->for_a_majority.was_in_vain(now);
         }
     }
 
