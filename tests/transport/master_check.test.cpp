@@ -80,6 +80,16 @@ TEST_F(MasterCheck, trusts_the_master_only_while_it_is_in_use_and_not_replaced) 
     EXPECT_FALSE(check.trusted().master);
 }
 
+TEST_F(MasterCheck, keeps_a_doubt_that_comes_up_while_an_answer_is_on_its_way) {
+    answer = search_result::pending();
+    after(499ms);
+    after(1ms);
+    check.doubt_master();
+    answer = search_result{endpoint{}};
+    EXPECT_EQ(after(10ms), "look;");
+    EXPECT_EQ(after(400ms), "ask others and wait;");
+}
+
 TEST_F(MasterCheck, asks_another_sentinel_once_if_the_master_has_no_replicas) {
     check.doubt_master();
     EXPECT_EQ(after(499ms), "");

@@ -150,6 +150,7 @@ private:
         if (!check) {
             check = session_.new_search();
             begun_at_ = now;
+            began_with_others_ = asks_others_;
         }
         check_at_ = now + interval;
         if (doubts || now >= no_waiting_until_) {
@@ -159,7 +160,7 @@ private:
         }
         const auto which = logins_;
         const auto begun_at = begun_at_; // another thread may begin a check meanwhile
-        const bool asks_others = asks_others_;
+        const bool asks_others = began_with_others_;
         search_result found;
         {
             const unlocked meanwhile{guard};
@@ -177,6 +178,7 @@ private:
         if (found.is_pending) {
             pending_ = std::move(check);
             begun_at_ = begun_at;
+            began_with_others_ = asks_others;
             check_at_ = now + moment;
             return false;
         }
@@ -184,7 +186,7 @@ private:
         if (begun_at >= doubted_since_ && (found.master || is_hopeless(begun_at))) { // it began after the pause
             doubted_since_ = time_point::min();
         }
-        asks_others_ = false;
+        asks_others_ = asks_others_ && !asks_others; // a doubt that has come up meanwhile is for the next check
         if (!found.master) {
             return false;
         }
@@ -214,6 +216,7 @@ private:
     time_point check_at_{};   // when to ask again, or to look for the answer
     session::finder pending_; // the sentinels have been asked, and have not answered yet
     time_point begun_at_{};
+    bool began_with_others_ = false;
     time_point used_at_{};                         // when the connection was last used
     time_point doubted_since_ = time_point::min(); // the end of a pause, until a sentinel has answered
     time_point failed_at_{};                       // the first check since then that has failed
