@@ -250,6 +250,30 @@ TEST(Sentinel, a_stale_one_does_not_keep_a_connection_at_a_master_without_replic
     }
 }
 
+// Others may still be there, because their sentinel is out of date.
+TEST(Sentinel, an_undo_that_finds_a_new_master_frees_the_key_at_the_old_one_too) {
+    const redis_server old;
+    const redis_server master;
+    std::atomic<int> named{old.port()};
+    const stub_server watcher{[&](const resp::argv& words) {
+        return words.front() == "SENTINEL"
+                   ? reply::array({reply::string("127.0.0.1"), reply::string(std::to_string(named))})
+                   : reply::error("ERR unknown command");
+    }};
+    sentinel_connection redis{{watcher.url_tcp()}, "mymaster"};
+    // WAIT takes so long that the next check is due at the undo.
+    redis_lock lock{redis, "k", {.ttl = 10min, .replicas = 1, .replica_timeout = 1s}};
+    std::jthread failover{[&] {
+        EXPECT_TRUE(eventually(
+            [&] { return old.connect_admin().command({"INFO", "clients"}).text().contains("blocked_clients:1"); }));
+        named = master.port();
+    }};
+    std::error_code ec;
+    EXPECT_FALSE(lock.try_lock(ec));
+    failover.join();
+    EXPECT_TRUE(eventually([&] { return old.connect_admin().command({"EXISTS", "k"}).is_integer(0); }));
+}
+
 TEST(Sentinel, a_stale_one_that_names_a_master_that_hangs_leaves_time_for_the_others) {
     redis_server old;
     const redis_server master;

@@ -80,6 +80,16 @@ TEST_F(MasterCheck, trusts_the_master_only_while_it_is_in_use_and_not_replaced) 
     EXPECT_FALSE(check.trusted().master);
 }
 
+TEST_F(MasterCheck, tells_every_caller_of_another_master_until_the_next_login) {
+    answer.master->port = 1;
+    after(500ms);
+    EXPECT_EQ(after(500ms), "");
+    EXPECT_TRUE(has_moved);
+    check.note_login(clock::now());
+    after(0ms);
+    EXPECT_FALSE(has_moved);
+}
+
 TEST_F(MasterCheck, keeps_a_doubt_that_comes_up_while_an_answer_is_on_its_way) {
     answer = search_result::pending();
     after(499ms);

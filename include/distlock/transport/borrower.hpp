@@ -334,8 +334,8 @@ public:
     /// See exchange. Asks the sentinels.
     /// @{
     bool may_move() const noexcept { return of_->to.moves(); }
-    bool has_moved(time_point until) {
-        const auto found = common().next_stream(std::min(until, Clock::now() + command_timeout()));
+    bool has_moved(time_point until, std::span<const std::string_view> last_words = {}) {
+        const auto found = common().next_stream(std::min(until, Clock::now() + command_timeout()), last_words);
         return std::exchange(expected_stream_, found) != found || !common().is_open();
     }
     /// @}

@@ -64,7 +64,7 @@ public:
         if (is_same_server(master_, left_for_)) { // so that was no false alarm
             left_for_ = {};
         }
-        pending_ = nullptr;
+        pending_.reset();
         asks_others_ = is_leaving_ = false;
         no_waiting_until_ = {};
         waited_in_vain_ = {};
@@ -83,7 +83,8 @@ public:
     /// True while the first check after a pause has no answer, for 100 ms at most.
     bool is_in_doubt() const noexcept { return Clock::now() < doubted_since_ + longest; }
 
-    /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile. Returns true if we have to connect again.
+    /// Asks the sentinels if that is due, for 100 ms at most. Unlocks `guard` meanwhile. Returns true if we have to connect again: to every caller,
+    /// until the next login.
     /// After a pause, waits until one has answered or there is no hope: the old master would grant a lock to a second owner, take a release that
     /// the new one never hears of, and deny a valid lease. Silent sentinels get one second of such waits in ten, not counting the waits
     /// that `until` has ended.
@@ -91,7 +92,7 @@ public:
         until = session_.source().halfway_to(until); // the command needs time too
         auto enough = Clock::now() + longest;
         int pauses = 0;
-        for (auto now = Clock::now(); now < until; now = Clock::now()) {
+        for (auto now = Clock::now(); !is_leaving_ && now < until; now = Clock::now()) {
             if (now - std::exchange(used_at_, now) >= interval) { // the pause may also fall between two steps
                 begin_to_doubt(now);
                 if (++pauses > 2) { // a slow `credentials` function can make each step look like one
@@ -109,10 +110,10 @@ public:
             }
             // A long wait goes in steps, because the first sentinel gets half of each, and it may hang.
             if (go_on(guard, std::min({until, enough, now + longest}), doubts)) {
-                return is_leaving_ = true;
+                is_leaving_ = true;
             }
         }
-        return false;
+        return is_leaving_;
     }
 
 private:
@@ -120,6 +121,12 @@ private:
     static constexpr std::chrono::milliseconds longest{100};
     static constexpr std::chrono::seconds longest_in_vain{1};
     static constexpr std::chrono::seconds seldom{10};
+
+    struct check {
+        session::finder search;
+        time_point begun_at;
+        bool asks_others;
+    };
 
     /// Called after a pause. Earlier waits do not show that the sentinels are silent if their callers left before the check was over, or if
     /// they are long ago.
@@ -146,12 +153,8 @@ private:
     bool go_on(lock& guard, time_point until, bool doubts) {
         constexpr std::chrono::milliseconds moment{10};
         const auto now = Clock::now();
-        auto check = std::exchange(pending_, nullptr);
-        if (!check) {
-            check = session_.new_search();
-            begun_at_ = now;
-            began_with_others_ = asks_others_;
-        }
+        // Not a member meanwhile, because another thread may begin a check of its own.
+        auto mine = pending_ ? *std::exchange(pending_, std::nullopt) : check{session_.new_search(), now, asks_others_};
         check_at_ = now + interval;
         if (doubts || now >= no_waiting_until_) {
             no_waiting_until_ = now + seldom; // unless a sentinel answers
@@ -159,14 +162,12 @@ private:
             until = now;
         }
         const auto which = logins_;
-        const auto begun_at = begun_at_; // another thread may begin a check meanwhile
-        const bool asks_others = began_with_others_;
         search_result found;
         {
             const unlocked meanwhile{guard};
             std::string why;
             bool is_refused = false;
-            found = check(asks_others, until, why, is_refused);
+            found = mine.search(mine.asks_others, until, why, is_refused);
         }
         if (which != logins_) {
             return false;
@@ -176,17 +177,16 @@ private:
         const auto waited = ended - std::exchange(used_at_, ended);
         waited_in_vain_ = found.master ? lease_clock::duration{} : waited_in_vain_ + waited;
         if (found.is_pending) {
-            pending_ = std::move(check);
-            begun_at_ = begun_at;
-            began_with_others_ = asks_others;
+            pending_ = std::move(mine);
             check_at_ = now + moment;
             return false;
         }
-        check_at_ = begun_at + interval;
-        if (begun_at >= doubted_since_ && (found.master || is_hopeless(begun_at))) { // it began after the pause
+        check_at_ = mine.begun_at + interval;
+        if (mine.begun_at >= doubted_since_ &&
+            (found.master || is_hopeless(mine.begun_at))) { // it began after the pause
             doubted_since_ = time_point::min();
         }
-        asks_others_ = asks_others_ && !asks_others; // a doubt that has come up meanwhile is for the next check
+        asks_others_ = asks_others_ && !mine.asks_others; // a doubt that has come up meanwhile is for the next check
         if (!found.master) {
             return false;
         }
@@ -196,7 +196,7 @@ private:
             return epoch_ && found.epoch > epoch_;
         }
         // The sentinel may be out of date if we have left the master for this server before, and came back.
-        if (is_same_server(*found.master, left_for_) && !asks_others) {
+        if (is_same_server(*found.master, left_for_) && !mine.asks_others) {
             asks_others_ = true;
             check_at_ = now;
             return false;
@@ -213,10 +213,8 @@ private:
     bool is_leaving_ = false;
     std::uint64_t logins_ = 0;
     std::uint64_t failovers_ = 0;
-    time_point check_at_{};   // when to ask again, or to look for the answer
-    session::finder pending_; // the sentinels have been asked, and have not answered yet
-    time_point begun_at_{};
-    bool began_with_others_ = false;
+    time_point check_at_{};                        // when to ask again, or to look for the answer
+    std::optional<check> pending_;                 // the sentinels have been asked, and have not answered yet
     time_point used_at_{};                         // when the connection was last used
     time_point doubted_since_ = time_point::min(); // the end of a pause, until a sentinel has answered
     time_point failed_at_{};                       // the first check since then that has failed
