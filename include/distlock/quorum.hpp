@@ -31,9 +31,8 @@ namespace distlock {
 struct quorum_options {
     /// A master that has not answered after this time counts as a vote against. Choose a small part of the ttl, but more than a round trip.
     /// The time begins anew with each answer to an earlier command.
-    /// While a master is being connected to, it gets up to a second; less if that has just been in vain and we hold other votes.
-    /// If most masters miss a round and turn out to be only late, as when packets get lost, the quorum is five times as patient, but not beyond
-    /// 0.5 s. The same goes if only a slow master can outvote an old key. That ends 10 s
+    /// While a master is being connected to, it gets up to a second. If most masters miss a round and turn out to be only late, as when packets get
+    /// lost, the quorum is five times as patient, but not beyond 0.5 s. The same goes if only a slow master can outvote an old key. That ends 10 s
     /// after the last grant or extension that needed it. It takes some failed rounds to find out that a master is slow. A lock() and a watchdog
     /// get over these, but a try_lock() fails.
     std::chrono::milliseconds patience = std::chrono::milliseconds{100};

@@ -354,22 +354,32 @@ TEST_F(Ballot, waits_a_second_for_connections_that_it_needs_but_only_once) {
     EXPECT_EQ(time_for(acquire), patience);
 }
 
-TEST_F(Ballot, of_a_client_that_is_cut_off_keeps_its_vote_for_a_second_only_once_for_all_lock_objects) {
-    const auto of_quorum = waiting(patience);
+TEST_F(Ballot, of_a_client_that_is_cut_off_takes_no_vote_while_it_connects) {
+    b.is_down = true;
+    c.connects_in(1h);
+    EXPECT_EQ(time_for(acquire), 1s + 5ms);
+    EXPECT_EQ(fake_master::waited_for, 1U) << "a has nothing to wait for";
+    EXPECT_EQ(a.commands.size(), 0U);
+    EXPECT_EQ(ec, errc::unreachable);
+    EXPECT_FALSE(ballot->left_parts());
+    EXPECT_PRED_FORMAT2(testing::IsSubstring, "could not be asked: too few of the others are connected",
+                        std::string{ballot->last_error()});
+}
+
+TEST_F(Ballot, asks_for_votes_as_soon_as_a_majority_is_connected) {
+    a.answers(ok, 30ms);
+    b.answers(ok, 10ms).connects_in(200ms);
+    c.connects_in(1h);
+    EXPECT_EQ(time_for(acquire), 230ms + 5ms);
+    EXPECT_EQ(answer, ok);
+}
+
+TEST_F(Ballot, does_not_hold_back_an_extension_or_a_release) {
     b.connects_in(1h);
     c.connects_in(1h);
-    const auto try_with_a_new_one = [&] {
-        ballot.emplace(masters, of_quorum);
-        a.answers(ok);
-        return time_for(acquire);
-    };
-    EXPECT_GE(try_with_a_new_one(), 1s);
-    for (int i = 0; i < 5; ++i) {
-        manual_clock::advance(500ms);
-        EXPECT_LT(try_with_a_new_one(), 2 * patience);
-    }
-    manual_clock::advance(1s);
-    EXPECT_GE(try_with_a_new_one(), 1s) << "the masters may be back, and far away";
+    time_for(extension);
+    time_for(release);
+    EXPECT_EQ(a.commands.size(), 2U);
 }
 
 // Otherwise a lock that is tried now and then, over connections that are closed in between, would never get over an outage.

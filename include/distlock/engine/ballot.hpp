@@ -61,6 +61,7 @@ public:
     /// Sends `command` to all masters and returns the reply that most of them gave, or the largest if the replies are numbers. Without a
     /// majority it returns nil, 0 or -1 if too many masters said so, or an error reply if too many refused. Otherwise it sets
     /// errc::unreachable (nothing was sent to any master) or errc::unknown_outcome, and last_error() has a table.
+    /// An acquire is not sent while too few masters are connected and others are still connecting.
     /// An extension that most masters have confirmed also restores the key on masters that have lost it or never had it. A master that
     /// could not be reached for a release gets it as soon as possible.
     reply ask(protocol::command& command, time_point deadline, std::error_code& ec) {
@@ -93,6 +94,7 @@ public:
         deadline_ = deadline;
         begun_ = Clock::now();
         stage_ = stage::voting;
+        holds_back_ = protocol::redlock::grants(command);
         if (command.is(protocol::redlock::acquire_in_turn_script)) {
             key_ = std::hash<std::string_view>{}(command.argv()[3]);
             obstacle_ = obstacle(); // or each thread would keep the lock idle in turn, while it finds out the same
@@ -106,8 +108,11 @@ public:
     }
     /// Sends and reads as much as possible without waiting. Returns true once the round is over.
     bool go_on() {
-        for (auto& each : masters_) {
-            each.go_on(*command_);
+        holds_back_ = holds_back_ && awaits_a_majority();
+        if (!holds_back_) {
+            for (auto& each : masters_) {
+                each.go_on(*command_);
+            }
         }
         const auto now = Clock::now();
         looked_at_ = now;
@@ -249,6 +254,14 @@ private:
         }
     }
 
+    /// Goes on connecting. An acquire is held back until a majority can be asked, or nobody is connecting any more. Otherwise a client that
+    /// is cut off would keep its few votes meanwhile, from all those that can win.
+    bool awaits_a_majority() {
+        const auto ready = std::ranges::count_if(masters_, [this](auto& each) { return each.get_ready(*command_); });
+        return std::cmp_less(ready, votes_.needed()) &&
+               std::ranges::any_of(masters_, &voter<Conn, Clock>::is_connecting);
+    }
+
     bool is_stopped() const noexcept { return stop_ != nullptr && stop_->stop_requested(); }
     /// Returns when a requested stop ends the round. That is at once, but a release or a renewal gets the time that the masters usually need: we
     /// want to know that nothing is left there, or still on its way.
@@ -294,11 +307,7 @@ private:
             return {};
         }
         const bool has_nothing_to_release = protocol::redlock::gives_back(*command_) && !one.may_hold() && answers > 0;
-        // Otherwise each new lock object of a client that is cut off would keep its votes from everybody for a second.
-        const bool is_hopeless = protocol::redlock::grants(*command_) && votes_.count(vote::state::yes) > 0 &&
-                                 !of_quorum_->for_a_majority.is_worth_it(begun_);
-        const auto waited = is_hopeless ? longest_connecting : one.waited_for();
-        const auto rest = std::max<lease_clock::duration>(patience_, longest_connecting - waited);
+        const auto rest = std::max<lease_clock::duration>(patience_, longest_connecting - one.waited_for());
         return one.is_connecting() && !has_nothing_to_release ? std::min(longest, begun_ + rest) : time_point{};
     }
 
@@ -366,9 +375,6 @@ private:
                 of_quorum_->prolong(begun_ + took);
             }
         }
-        if (answers < votes_.needed() && protocol::redlock::grants(*command_)) {
-            note_missing_connections(begun_ + took);
-        }
         const bool fails_to_take_it = yes < votes_.needed() && protocol::redlock::grants(*command_);
         left_parts_ = fails_to_take_it && (yes > 0 || votes_.lack_an_answer());
         is_split_ = fails_to_take_it && yes > 0 && !votes_.is_held();
@@ -390,15 +396,6 @@ private:
             stage_ = stage::restoring;
             set_patience(of_quorum_->usual()); // the lease is running, and does not depend on the other masters
             protocol::redlock::allow_rejoining(*command_, 2 * patience_);
-        }
-    }
-
-    /// Once a whole second has not been enough to connect, the long wait stays off for as long as rounds keep failing like this.
-    void note_missing_connections(time_point now) noexcept {
-        const auto enough =
-            of_quorum_->for_a_majority.is_worth_it(begun_) ? longest_connecting : lease_clock::duration{1};
-        if (std::ranges::any_of(masters_, [enough](const auto& each) { return each.waited_for() >= enough; })) {
-            of_quorum_->for_a_majority.was_in_vain(now);
         }
     }
 
@@ -433,6 +430,7 @@ private:
     time_point until_{};     // when the last moment is over
     std::vector<master*> waiting_{};
     stage stage_ = stage::over;
+    bool holds_back_ = false; // see awaits_a_majority()
     reply result_{};
     std::error_code ec_{};
     lease_clock::duration latest_round_ = std::chrono::milliseconds{150}; // how long a quorum needed to answer

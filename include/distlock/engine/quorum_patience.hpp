@@ -64,7 +64,7 @@ public:
     /// @}
 
     /// The waits for a master that is connecting. Extensions give it less time than split votes do, so each kind decides for itself.
-    optional_wait for_extensions, for_split_votes, for_a_majority;
+    optional_wait for_extensions, for_split_votes;
 
 private:
     static constexpr int factor = 5;

@@ -106,13 +106,19 @@ public:
         }
         vote_.is = vote::state::to_be_asked;
         code_ = round_code_ = command.code();
-        was_told_ = false;
+        was_told_ = is_ready_ = false;
         rejoins_ = 0;
         begun_ = Clock::now();
         // After a pause it may be back, and need the whole time to connect.
         if (begun_ - given_up_at_ > std::chrono::seconds{1}) {
             waited_for_ = std::min(waited_for_, patience_);
         }
+    }
+
+    /// Goes on connecting, but does not send the acquire yet. Returns true if go_on() would send it now.
+    bool get_ready(const protocol::command& acquire) {
+        is_ready_ = vote_.is == vote::state::to_be_asked && can_send(acquire);
+        return is_ready_;
     }
 
     /// Sends the command and reads the reply as far as that is possible now.
@@ -141,7 +147,7 @@ public:
     /// True if it has not voted yet, but has answered a login or an earlier command `since` then.
     bool is_only_slow(time_point since) { return is_asked() && heard_at() >= since; }
     /// True if go_on() could not send the command yet, because the connection is still being made or checked, or is far behind.
-    bool is_connecting() const noexcept { return vote_.is == vote::state::to_be_asked; }
+    bool is_connecting() const noexcept { return vote_.is == vote::state::to_be_asked && !is_ready_; }
     /// For how long earlier rounds have waited for the connection. Those before a pause count as one `patience` at most.
     duration waited_for() const noexcept { return waited_for_; }
     /// Until when its vote in this round is waited for.
@@ -154,8 +160,10 @@ public:
     bool may_hold() const noexcept { return vote_.may_hold; }
 
     /// Called when the votes are counted, after a round of this length. A command that could not be sent to this master by now is dropped.
-    void end_voting(duration length) noexcept {
-        if (vote_.is == vote::state::to_be_asked || vote_.is == vote::state::not_sent) {
+    void end_voting(duration length) {
+        if (is_ready_) {
+            vote_.become(vote::state::not_sent, "too few of the others are connected");
+        } else if (vote_.is == vote::state::to_be_asked || vote_.is == vote::state::not_sent) {
             waited_for_ += length;
             given_up_at_ = Clock::now();
             vote_.is = vote::state::not_sent;
@@ -233,6 +241,44 @@ private:
         return false;
     }
 
+    /// Goes on connecting. If that returns false, the vote says why, and whether to look again in this round.
+    bool can_send(const protocol::command& command) {
+        const auto now = Clock::now();
+        if (!was_told_) {
+            read_late_replies();
+        }
+        // A release has been sent by now. The connection repeats it to the next master, but only if it learns of that one.
+        if (vote_.is == vote::state::to_be_asked && awaits_sentinels()) {
+            return false;
+        }
+        // Another round may have been refused since this one began: a watchdog has hundreds under way.
+        const auto before = std::exchange(readiness_, may_rest_ && wants_rest() ? readiness::no : conn_.ready(now));
+        if (readiness_ != readiness::now) {
+            cannot_send(readiness_ == readiness::later ? vote::state::to_be_asked : vote::state::not_sent);
+            return false;
+        }
+        if (before != readiness::now) {
+            owes_since_ = now; // unanswered releases may only just have been sent again, over the new connection
+        } else if constexpr (requires { conn_.backlog(); }) {
+            // Or over the same one: a release that went out with the login is repeated when its answer is read, which may be much later.
+            owes_since_ = std::max(owes_since_, now - backlog());
+        }
+        const bool grants = protocol::redlock::grants(command);
+        const bool confirms_nothing = command.is(protocol::redlock::confirm_script) && !vote_.may_hold;
+        // Look again in this round, because another thread may be about to read the replies.
+        if ((grants || confirms_nothing) && !is_late() && is_behind()) {
+            vote_.become(vote::state::to_be_asked, "it still owes an answer");
+            return false;
+        }
+        waited_for_ = {};
+        // A master that hangs runs all commands it was sent as soon as it goes on. So do not send it one acquire after another.
+        if (grants && is_late()) {
+            vote_.become(vote::state::not_sent, "it still owes an answer");
+            return false;
+        }
+        return true;
+    }
+
     void send(protocol::command& command) {
         const auto now = Clock::now();
         const bool gives_back = protocol::redlock::gives_back(command);
@@ -248,35 +294,8 @@ private:
             entrust(command, now, ec);
             ticket_ = conn_.sent();
             was_told_ = entrusts || ec != errc::unreachable;
-        } else if (!was_told_) {
-            read_late_replies();
         }
-        // A release has been sent by now. The connection repeats it to the next master, but only if it learns of that one.
-        if (is_connecting() && awaits_sentinels()) {
-            return;
-        }
-        // Another round may have been refused since this one began: a watchdog has hundreds under way.
-        const auto before = std::exchange(readiness_, may_rest_ && wants_rest() ? readiness::no : conn_.ready(now));
-        if (readiness_ != readiness::now) {
-            cannot_send(readiness_ == readiness::later ? vote::state::to_be_asked : vote::state::not_sent);
-            return;
-        }
-        if (before != readiness::now) {
-            owes_since_ = now; // unanswered releases may only just have been sent again, over the new connection
-        } else if constexpr (requires { conn_.backlog(); }) {
-            // Or over the same one: a release that went out with the login is repeated when its answer is read, which may be much later.
-            owes_since_ = std::max(owes_since_, now - backlog());
-        }
-        const bool confirms_nothing = command.is(protocol::redlock::confirm_script) && !vote_.may_hold;
-        // Look again in this round, because another thread may be about to read the replies.
-        if ((grants || confirms_nothing) && !is_late() && is_behind()) {
-            vote_.become(vote::state::to_be_asked, "it still owes an answer");
-            return;
-        }
-        waited_for_ = {};
-        // A master that hangs runs all commands it was sent as soon as it goes on. So do not send it one acquire after another.
-        if (grants && is_late()) {
-            vote_.become(vote::state::not_sent, "it still owes an answer");
+        if (!std::exchange(is_ready_, false) && !can_send(command)) {
             return;
         }
         if (!was_told_) {
@@ -435,6 +454,7 @@ private:
     std::uint64_t acquire_ticket_ = 0;              // of our last acquire
     std::uint64_t failovers_ = 0;                   // at the last call of has_moved()
     bool was_told_ = false;                         // this round's release was sent to it
+    bool is_ready_ = false;                         // see get_ready()
     bool may_rest_ = false;                         // in this round
     bool is_forbidden_ = false;                     // its latest reply says that it will not take this key from us
     int rejoins_ = 0;                               // how often it was asked to restore the key in this round
