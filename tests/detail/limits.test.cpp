@@ -78,6 +78,12 @@ TEST(Limits, max_hold_is_the_ttl_or_more) {
     EXPECT_FALSE(complaint_about({.max_hold = -1ms}).empty());
 }
 
+// hours::max() and seconds::max() overflow into negative milliseconds.
+TEST(Limits, a_complaint_about_a_time_that_may_be_unlimited_says_how_to_write_that) {
+    EXPECT_TRUE(complaint_about({.max_hold = -1h}).ends_with("distlock::unlimited"));
+    EXPECT_TRUE(complaint_about({.give_up_after = -1s}).ends_with("distlock::unlimited"));
+}
+
 TEST(Limits, the_danger_zone_is_0_to_365_days) {
     EXPECT_TRUE(complaint_about({.danger_zone = 0ms}).empty());
     EXPECT_TRUE(complaint_about({.ttl = 10s, .danger_zone = 1h}).empty()) << "from the grant on, then";

@@ -57,7 +57,7 @@ inline std::string_view complaint_about(const lock_options& options) noexcept {
         return "min_hold is not between 0 and the ttl";
     }
     if (options.max_hold < options.ttl) {
-        return "max_hold is shorter than the ttl";
+        return "max_hold is shorter than the ttl; for no limit, use distlock::unlimited";
     }
     if (options.danger_zone < std::chrono::milliseconds::zero() || options.danger_zone > longest_ttl) {
         return "danger_zone is not between 0 and 365 days";
@@ -71,7 +71,7 @@ inline std::string_view complaint_about(const lock_options& options) noexcept {
         return "replicas is negative, or replica_timeout (by default 100 ms) is not between 0 and the ttl";
     }
     if (options.give_up_after < std::chrono::milliseconds::zero()) {
-        return "give_up_after is negative";
+        return "give_up_after is negative; for no limit, use distlock::unlimited";
     }
     return {};
 }
