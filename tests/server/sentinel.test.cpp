@@ -254,23 +254,22 @@ TEST(Sentinel, a_stale_one_does_not_keep_a_connection_at_a_master_without_replic
 TEST(Sentinel, an_undo_that_finds_a_new_master_frees_the_key_at_the_old_one_too) {
     const redis_server old;
     const redis_server master;
-    std::atomic<int> named{old.port()};
+    const auto has_counted_replicas = [&] {
+        return old.connect_admin().command({"INFO", "commandstats"}).text().contains("cmdstat_wait:");
+    };
     const stub_server watcher{[&](const resp::argv& words) {
+        const auto port = has_counted_replicas() ? master.port() : old.port();
         return words.front() == "SENTINEL"
-                   ? reply::array({reply::string("127.0.0.1"), reply::string(std::to_string(named))})
+                   ? reply::array({reply::string("127.0.0.1"), reply::string(std::to_string(port))})
                    : reply::error("ERR unknown command");
     }};
-    sentinel_connection redis{{watcher.url_tcp()}, "mymaster"};
+    const hiredis_options patient{.connect_timeout = 8s, .command_timeout = 8s};
+    sentinel_connection redis{{watcher.url_tcp()}, "mymaster", {.master = patient, .sentinels = patient}};
     // WAIT takes so long that the next check is due at the undo.
-    redis_lock lock{redis, "k", {.ttl = 10min, .replicas = 1, .replica_timeout = 1s}};
-    std::jthread failover{[&] {
-        EXPECT_TRUE(eventually(
-            [&] { return old.connect_admin().command({"INFO", "clients"}).text().contains("blocked_clients:1"); }));
-        named = master.port();
-    }};
+    redis_lock lock{redis, "k", {.ttl = 10min, .replicas = 1, .replica_timeout = 600ms}};
     std::error_code ec;
     EXPECT_FALSE(lock.try_lock(ec));
-    failover.join();
+    EXPECT_TRUE(has_counted_replicas());
     EXPECT_TRUE(eventually([&] { return old.connect_admin().command({"EXISTS", "k"}).is_integer(0); }));
 }
 
