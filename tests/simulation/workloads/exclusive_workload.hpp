@@ -32,6 +32,12 @@ inline std::chrono::nanoseconds two_exchanges(const parameters& drawn) {
     return std::chrono::milliseconds{drawn.is_calm() ? 101 : 1201};
 }
 
+/// How much later a call may end because of `replicas` (failures.md). That includes eight round trips, and after a lost packet a lock may
+/// take one to be 0.3 s.
+inline std::chrono::nanoseconds for_replicas(const parameters& drawn) {
+    return std::chrono::seconds{!drawn.waits_for_replica ? 0 : drawn.is_calm() ? 1 : 3};
+}
+
 /// Returns the lock's fencing number, or 0 if it has none.
 template <class Lock>
 std::uint64_t number_of(const Lock& lock) {
@@ -51,7 +57,7 @@ public:
         , site_{to}
         , books_{to.books()}
         , lock_{&lock}
-        , late_{std::chrono::seconds{me.where().drawn().waits_for_replica ? 1 : 0}} {}
+        , late_{for_replicas(me.where().drawn())} {}
     virtual ~exclusive_life() = default;
     exclusive_life(const exclusive_life&) = delete;
     exclusive_life& operator=(const exclusive_life&) = delete;
