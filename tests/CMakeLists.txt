@@ -1,10 +1,8 @@
 # SPDX-License-Identifier: MIT
 #
-# The tree mirrors include/distlock: <folder>/<name>.test.cpp tests <folder>/<name>.hpp. A new file is picked up by itself.
+# The tests of the headers in include/. Those of the headers in next/include are in next/tests.
 #
 #   tests/server/**      server_tests, label "server": they start redis-servers of their own
-#   tests/simulation/    its own CMakeLists.txt; label "simulation"
-#   tests/chaos/         the same; label "chaos"
 #   tests/asio/          label "server": a program of its own, where there is Asio
 #   every other folder   unit_tests, label "unit": no server
 #   tests/compile/*.cpp  label "compile": has to compile, and with -DREJECT has to fail
@@ -12,7 +10,6 @@
 #   tests/documentation/ what the guides show: compiled and run by server_tests; their links and tables, label "layering"
 #   tests/compiled/      a program that links distlock::compiled; label "server"
 #   tests/mutex/         a program in C++11 and later standards, for distlock::mutex; label "server"
-#   tests/released/      programs written for earlier mains; labels "server" and "examples"
 #   tests/consumer/      label "package": the library as others see it, installed and as a subdirectory
 #   tests/layering.cmake label "layering": who may include whom
 #
@@ -50,10 +47,7 @@ set(slow_tests "*Slow.*:*Slow/*.*:*.Slow*")
 file(GLOB_RECURSE unit_sources CONFIGURE_DEPENDS *.test.cpp)
 set(server_sources ${unit_sources})
 list(FILTER server_sources INCLUDE REGEX "/tests/(server|documentation)/")
-list(FILTER unit_sources EXCLUDE REGEX "/tests/(server|documentation|simulation|chaos|asio)/")
-if(APPLE)
-    list(FILTER unit_sources EXCLUDE REGEX "/hiredis_version[.]")
-endif()
+list(FILTER unit_sources EXCLUDE REGEX "/tests/(server|documentation|asio)/")
 
 # The tests of TLS make certificates of their own.
 set(without "")
@@ -108,16 +102,6 @@ set_tests_properties(documentation.check_refuses PROPERTIES PASS_REGULAR_EXPRESS
 set_tests_properties(documentation.check documentation.check_refuses PROPERTIES LABELS layering TIMEOUT 60)
 if(unit_sources)
     distlock_test_program(unit_tests unit 2 ${unit_sources})
-    if(NOT APPLE) # whose linker has no --wrap
-        target_link_options(unit_tests PRIVATE LINKER:--wrap=redisReaderCreate)
-    endif()
-endif()
-if(NOT APPLE)
-    add_executable(first_use detail/first_use.cpp)
-    target_link_libraries(first_use PRIVATE distlock::distlock distlock_developer)
-    target_link_options(first_use PRIVATE LINKER:--wrap=__cxa_guard_acquire)
-    add_test(NAME first_use COMMAND first_use)
-    set_tests_properties(first_use PROPERTIES LABELS unit TIMEOUT 60)
 endif()
 if(server_sources)
     distlock_test_program(server_tests server 8 ${server_sources})
@@ -143,41 +127,10 @@ if(DISTLOCK_TEST_ASIO AND distlock_has_asio)
     set_tests_properties(asio PROPERTIES LABELS server TIMEOUT 300)
 endif()
 
-option(DISTLOCK_TEST_RELEASED "Test the programs that use all that a released main had" ON)
-if(DISTLOCK_TEST_RELEASED)
-    file(GLOB released CONFIGURE_DEPENDS released/*.cpp)
-endif()
-foreach(source IN LISTS released)
-    cmake_path(GET source STEM name)
-    add_executable(released_${name} ${source})
-    set_target_properties(released_${name} PROPERTIES CXX_STANDARD 20)
-    target_link_libraries(released_${name} PRIVATE distlock::hiredis distlock_redis_plus_plus distlock_developer
-                                                   $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>)
-    add_test(NAME released.${name}
-             COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/released/run.sh $<TARGET_FILE:released_${name}>)
-    set_tests_properties(released.${name} PROPERTIES LABELS server TIMEOUT 300)
-endforeach()
-if(TARGET with_lock)
-    add_test(NAME released.with_lock
-             COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/released/with_lock.sh $<TARGET_FILE:with_lock>)
-    set_tests_properties(released.with_lock PROPERTIES LABELS examples TIMEOUT 300)
-endif()
-
 add_subdirectory(model)
-option(DISTLOCK_BUILD_SIMULATION "Build the simulation (CLI11, liblua 5.1)" ON)
-if(DISTLOCK_BUILD_SIMULATION)
-    distlock_can_build(simulation "the simulation" DISTLOCK_BUILD_TESTS CLI11 libcli11-dev Lua51 liblua5.1-0-dev)
-endif()
-if(simulation)
-    add_subdirectory(simulation)
+find_package(CLI11 QUIET)
+if(DISTLOCK_THOROUGH_TESTS AND CLI11_FOUND)
     add_subdirectory(fuzz)
-endif()
-option(DISTLOCK_BUILD_CHAOS "Build the chaos on real servers (CLI11, OpenSSL 3)" ON)
-if(DISTLOCK_BUILD_CHAOS AND NOT "openssl" IN_LIST without)
-    distlock_can_build(chaos "the chaos" DISTLOCK_BUILD_TESTS CLI11 libcli11-dev)
-endif()
-if(chaos)
-    add_subdirectory(chaos)
 endif()
 
 # Each header has to compile alone, as C++20 and without a warning.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: MIT
 #include "distlock/inspect.hpp"
 
-#include "engine/vocabulary.hpp"
+#include "support/vocabulary.hpp"
 
 #include <string>
 

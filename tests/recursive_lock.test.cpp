@@ -2,7 +2,7 @@
 #include "distlock/recursive_lock.hpp"
 
 #include "distlock/process_lock.hpp"
-#include "engine/vocabulary.hpp"
+#include "support/vocabulary.hpp"
 
 #include <chrono>
 #include <mutex>

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
-#include "engine/vocabulary.hpp"
+#include "support/vocabulary.hpp"
 
 #include "distlock/distlock.hpp"
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: MIT
 #include "distlock/while_held.hpp"
 
-#include "engine/vocabulary.hpp"
+#include "support/vocabulary.hpp"
 
 #include "distlock/recursive_lock.hpp"
 

@@ -2,8 +2,8 @@
 #include "../../examples/with_lock/keep_trying.hpp"
 #include "../../examples/with_lock/descendants.hpp"
 
+#include "support/fake_server.hpp"
 #include "support/manual_clock.hpp"
-#include "transport/fake_server.hpp"
 
 #include <gtest/gtest.h>
 
