@@ -10,6 +10,7 @@
 #include <chrono>
 #include <condition_variable>
 #include <cstddef>
+#include <cstdint>
 #include <deque>
 #include <functional>
 #include <list>
@@ -41,7 +42,7 @@ struct fault {
     using milliseconds = std::chrono::milliseconds;
     using then = outbox::then;
 
-    enum class kind {
+    enum class kind : std::uint8_t {
         lose_request,
         cut_in_request,
         delay_request,
@@ -120,7 +121,7 @@ public:
 
     /// pass: forwards everything. refuse: nobody can connect. black_hole: clients can connect, but neither they nor
     /// those already connected receive anything any more, and what they send is lost.
-    enum class mode { pass, refuse, black_hole };
+    enum class mode : std::uint8_t { pass, refuse, black_hole };
     void set_mode(mode now);
     /// Closes all current connections.
     void cut_all();

@@ -19,6 +19,7 @@ bool is_silent = false;
 } // namespace
 
 /// Replaces the system's getaddrinfo(), because a program's own symbols take precedence.
+// NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): those of netdb.h are reserved
 extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo* hints, addrinfo** found) {
     using function = int (*)(const char*, const char*, const addrinfo*, addrinfo**);
     static const auto real = reinterpret_cast<function>(::dlsym(RTLD_NEXT, "getaddrinfo"));
