@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/clock.hpp"
+#include "distlock/detail/fork.hpp"
+#include "distlock/detail/threads.hpp"
+#include "distlock/engine/link.hpp"
+#include "distlock/engine/loop.hpp"
+#include "distlock/engine/registry.hpp"
+
+#include <chrono>
+#include <cstddef>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+#include <utility>
+#include <vector>
+
+namespace distlock::engine {
+
+/// Makes a link, without I/O. It is called once in each process that uses the connection.
+using link_maker = std::function<std::unique_ptr<link>(loop&, link::listener&)>;
+
+/// What a connection object is made of. It never changes, so a forked child can read it.
+struct blueprint {
+    std::vector<link_maker> links; ///< several for a quorum
+    std::string address;           ///< for messages
+    bool has_thread = true;
+    bool can_wait_for_replicas = false;
+    bool is_quorum = false;
+    milliseconds patience{0}; ///< see quorum_options
+};
+
+/// A connection object at work in one process: a loop, its links and their claims.
+class client final : public registry {
+public:
+    explicit client(const blueprint& plan)
+        : events{plan.has_thread} {
+        schedule = &events.timers();
+        patience = plan.patience;
+        for (const auto& make : plan.links) {
+            links.push_back(make(events, *this));
+        }
+    }
+    client(const client&) = delete;
+    client& operator=(const client&) = delete;
+
+    /// Gives the last releases a second. What is left then ends with its lease.
+    ~client() {
+        wait_for_releases(lease_clock::now() + std::chrono::seconds{1});
+        events.stop();
+        links.clear();
+    }
+
+    /// Returns whether all releases are through.
+    bool wait_for_releases(time_point deadline) {
+        auto held = events.enter();
+        if (open_releases == 0) {
+            events.flush(held);
+            return true;
+        }
+        const auto mine = flushers_.emplace_back(std::make_shared<loop::bell>());
+        const bool is_through = events.wait(held, *mine, deadline, [this] { return open_releases == 0; });
+        std::erase(flushers_, mine);
+        return is_through;
+    }
+
+    /// Sends a command once, and waits for its answer. A stop of the wait at the deadline does not stop the command.
+    answer call(loop::guard& held, link& server, const command& what) {
+        struct slot {
+            loop::bell bell;
+            std::optional<answer> got;
+        };
+        const auto mine = std::make_shared<slot>();
+        events.start();
+        server.send(
+            what,
+            [this, mine](const answer& got, time_point) {
+                mine->got = got;
+                events.wake({mine, &mine->bell});
+            },
+            lease_clock::now());
+        if (events.wait(held, mine->bell, what.deadline, [&] { return mine->got.has_value(); })) {
+            return std::move(*mine->got);
+        }
+        return std::unexpected{failure{errc::unknown_outcome, "no reply in time", outlook::passes, true}};
+    }
+
+    loop events;
+    detail::workers callbacks{16};
+
+private:
+    void random_octets(std::span<std::byte> out) override { lease_clock::random_octets(out); }
+    std::chrono::system_clock::time_point time_of_day() override { return std::chrono::system_clock::now(); }
+    void all_released() override {
+        for (const auto& each : flushers_) {
+            events.wake(each);
+        }
+    }
+
+    std::vector<std::shared_ptr<loop::bell>> flushers_;
+};
+
+/// What a connection object, its watchdogs and its locks share. The last of them closes the sockets.
+class home {
+public:
+    explicit home(blueprint from)
+        : plan{std::move(from)} {}
+
+    /// This process's client.
+    client& here() const { return client_.get(plan); }
+
+    const blueprint plan;
+
+private:
+    detail::per_process<client> client_;
+};
+
+} // namespace distlock::engine

@@ -1,0 +1,64 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/engine/link.hpp"
+#include "distlock/engine/terms.hpp"
+#include "distlock/engine/timers.hpp"
+
+#include <chrono>
+#include <cstddef>
+#include <deque>
+#include <map>
+#include <memory>
+#include <span>
+#include <string>
+#include <string_view>
+#include <unordered_map>
+#include <utility>
+#include <vector>
+
+namespace distlock::engine {
+
+class claim;
+
+/// What the claims of one connection share. It is all that they know of the world, so a simulation can stand in for it.
+class context {
+public:
+    /// A lease that is over, but that a server with older data would still have.
+    struct past_lease {
+        std::shared_ptr<const terms> kind;
+        std::string token;
+        time_point keep_until;
+        time_point left_until;
+    };
+
+    virtual void random_octets(std::span<std::byte> out) = 0;
+    virtual std::chrono::system_clock::time_point time_of_day() = 0;
+    /// `open_releases` has fallen to zero.
+    virtual void all_released() = 0;
+    /// True if this thread has taken a lease that keeps `wanted` out for as long as the thread waits.
+    virtual bool is_held_by(detail::thread_number thread, const terms& wanted, time_point now) const = 0;
+
+    void remember(past_lease released, time_point now) {
+        constexpr std::size_t most = 10'000;
+        while (!past.empty() && (past.size() >= most || past.front().left_until <= now)) {
+            past.pop_front();
+        }
+        past.push_back(std::move(released));
+    }
+
+    timers* schedule = nullptr;
+    std::vector<std::unique_ptr<link>> links; ///< one, or the masters of a quorum
+    milliseconds patience{0};                 ///< how long a try waits for the master whose vote would decide
+    std::unordered_map<std::string_view, std::shared_ptr<claim>> claims; ///< by token, until each is gone
+    std::size_t seats = 0;                                               ///< of all these claims
+    std::size_t open_releases = 0;
+    /// Keys whose release has had to be repeated, so that a later attempt may have overtaken it.
+    std::map<std::pair<const link*, std::string>, int> repeated_releases;
+    std::deque<past_lease> past;
+
+protected:
+    ~context() = default;
+};
+
+} // namespace distlock::engine

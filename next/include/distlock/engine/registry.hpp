@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/engine/claim.hpp"
+#include "distlock/engine/claim_phases.hpp"
+#include "distlock/engine/claim_speech.hpp"
+#include "distlock/engine/context.hpp"
+#include "distlock/engine/link.hpp"
+
+#include <algorithm>
+#include <charconv>
+#include <cstddef>
+#include <cstdint>
+#include <string_view>
+
+namespace distlock::engine {
+
+/// Brings the links' news to the claims that it concerns.
+class registry : public context, public link::listener {
+public:
+    /// The message is "fence seat.stamp token". Anybody may have published it.
+    void called(link& from, std::string_view message, time_point now) override {
+        const auto read = [&message](auto& number, char separator) {
+            const auto [rest, error] = std::from_chars(message.data(), message.data() + message.size(), number);
+            message.remove_prefix(static_cast<std::size_t>(rest - message.data()));
+            const bool is_whole = error == std::errc{} && message.starts_with(separator);
+            message.remove_prefix(is_whole ? 1 : 0);
+            return is_whole;
+        };
+        std::int64_t fence = 0;
+        std::size_t index = 0;
+        duration::rep stamp = 0;
+        if (read(fence, ' ') && read(index, '.') && read(stamp, ' ')) {
+            if (const auto found = claims.find(message); found != claims.end()) {
+                found->second->called(from, index, time_point{duration{stamp}}, fence, now);
+            }
+        }
+    }
+
+    void inbox_changed(link& which, time_point now) override {
+        for (const auto& [token, each] : claims) {
+            each->inbox_changed(which, now);
+        }
+    }
+
+    void disconnected(link& which, time_point now) override {
+        for (const auto& [token, each] : claims) {
+            each->speak_again(which, false, now);
+        }
+    }
+
+    void replaced(link& which, time_point now) override {
+        for (const auto& [token, each] : claims) {
+            each->speak_again(which, true, now);
+        }
+        for (const auto& each : past) {
+            if (each.left_until > now && !claims.contains(each.token)) {
+                claim::release_again(*this, each, which, now);
+            }
+        }
+    }
+
+    bool is_held_by(detail::thread_number thread, const terms& wanted, time_point now) const override {
+        const auto is_wanted = [&](const protocol::key_names& key) {
+            return std::binary_search(wanted.keys.begin(), wanted.keys.end(), key,
+                                      [](const auto& left, const auto& right) { return left.lock < right.lock; });
+        };
+        return std::any_of(claims.begin(), claims.end(), [&](const auto& entry) {
+            const terms& held = entry.second->kind();
+            return entry.second->asked().thread == thread && held.is_renewed && std::min(held.room, wanted.room) == 1 &&
+                   entry.second->is_owned(now) && std::any_of(held.keys.begin(), held.keys.end(), is_wanted);
+        });
+    }
+
+protected:
+    ~registry() = default;
+};
+
+} // namespace distlock::engine

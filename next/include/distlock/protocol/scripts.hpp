@@ -1,0 +1,266 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/protocol/lua.hpp"
+
+#include <array>
+#include <cstdint>
+#include <string_view>
+
+/// What the server does. Each script is one atomic step, and may run twice without harm. ARGV[1] is always the token,
+/// and key_names.hpp describes the keys. Times are in ms unless they are called us.
+namespace distlock::protocol {
+
+/// What the lock's key holds instead of a token.
+inline constexpr std::string_view shared_value = "distlock.shared";
+inline constexpr std::string_view released_value = "released";
+
+/// The answers of the scripts that compare the token.
+inline constexpr std::int64_t is_ours = 1;
+inline constexpr std::int64_t is_gone = 0;
+inline constexpr std::int64_t is_taken = -1;
+inline constexpr std::int64_t is_shared = -2;
+
+namespace part {
+
+inline constexpr char head[] = R"(
+local call, try, lock, token, shared = redis.call, redis.pcall, KEYS[1], ARGV[1], 'distlock.shared'
+local value = call('get', lock)
+)";
+
+// A replica may be behind, and must not report a healthy lease as lost. It only says READONLY to a write, so this tries
+// one whose condition is known to be false. A master that refuses writes is believed: its owner has to stop all the same.
+inline constexpr char not_ours[] = R"(
+local function not_ours()
+  local never = {'set', lock, '', value and 'nx' or 'xx', 'px', 1}
+  local refusal = try(unpack(never))
+  -- Let the server raise the error itself: Redis 6.2 garbles one that a script passes on.
+  if refusal and (refusal.err or ''):find('READONLY') then call(unpack(never)) end
+  return value == shared and -2 or value and -1 or 0
+end
+)";
+
+// A number is above the last one, and not below the server's time in us, so it grows even if the counter is lost. The
+// counter stays for an hour beyond the lease, and beyond the time that it stands for. Lua counts exactly up to 2^53.
+inline constexpr char fencing[] = R"(
+local function number(counter, ttl, is_new, least)
+  if not counter then return 0 end
+  local time, last = call('time'), tonumber(call('get', counter) or 0)
+  if not (last and last < 2^53 - 1) then error({err = 'ERR the fencing counter holds no usable number'}) end
+  local us = time[1] * 1000000 + time[2]
+  local fence = math.max(least or 0, (is_new or last < 1) and math.max(us, last + 1) or last)
+  call('set', counter, fence, 'px', ttl + 3600000 + math.ceil(math.max(fence - us, 0) / 1000))
+  return fence
+end
+)";
+
+// Ends an exclusive lease. A server without memory refuses SET as a script's first write, but not PEXPIRE.
+inline constexpr char free_it[] = R"(
+if value == token and ARGV[2] then
+  call('pexpire', lock, ARGV[2])
+  call('set', lock, 'released', 'px', ARGV[2])
+elseif value == token then
+  call('del', lock)
+end
+)";
+
+inline constexpr char sharing[] = R"(
+local sharers, time = KEYS[2], call('time')
+local us = time[1] * 1000000 + time[2]
+local now = math.floor(us / 1000)
+
+-- Returns how many hold the lock (an exclusive owner fills every room), whether we do, and the key's value.
+local function holders()
+  local held = call('get', lock)
+  if held ~= shared then return held and math.huge or 0, held == token, held end
+  call('zremrangebyscore', sharers, '-inf', now - 1)
+  return call('zcard', sharers), call('zscore', sharers, token) ~= false, held
+end
+
+local function end_with_last_sharer()
+  local last = call('zrange', sharers, -1, -1, 'withscores')[2]
+  if not last then return call('del', lock) end
+  call('pexpireat', sharers, last)
+  call('set', lock, shared, 'pxat', last)
+end
+)";
+
+// A place is "ends ready room ttl stamp inbox". A call is "fence stamp token"; a fence of -1 means "ask".
+inline constexpr char line[] = R"(
+local line, places, counter = KEYS[3], KEYS[4], KEYS[5]
+
+-- Never shortens a lease, so a late copy of a command does no harm.
+local function hold(who, room, ends)
+  local left = call('pttl', lock)
+  if room == 1 then return call('set', lock, who, 'pxat', math.max(ends, now + left)) end
+  -- Whoever deletes the key ends the leases of its sharers too.
+  if left == -2 then call('del', sharers) end
+  call('zadd', sharers, 'gt', ends, who)
+  end_with_last_sharer()
+end
+
+-- PUBLISH cannot tell: it counts patterns too, and in a cluster it returns 0 for a message that is delivered.
+local function listens(inbox)
+  return (try('pubsub', 'numsub', inbox)[2] or 0) > 0
+end
+
+local function first()
+  return call('zrange', line, 0, 0)[1]
+end
+
+local function leave(who)
+  call('zrem', line, who)
+  call('hdel', places, who)
+end
+
+-- Gives the lock to the first in line while there is room. One that is ready gets its whole lease, and enters on our
+-- word. Any other gets the lock for a second, and has to ask. The next one is told to ask too, which makes it ready.
+local function admit(has_moved)
+  for who in first do
+    local place = call('hget', places, who) or ''
+    local ends, ready, room, ttl, stamp, inbox = place:match('(%d+) (%d+) (%d+) (%d+) (%S+) (.*)')
+    local function tell(fence)
+      if inbox ~= '' and who ~= token then try('publish', inbox, string.format('%d %s %s', fence, stamp, who)) end
+    end
+    if ends and tonumber(ends) > now and (inbox == '' or who == token or listens(inbox)) then
+      room = tonumber(room)
+      if holders() >= room then return has_moved and tell(-1) end
+      local is_ready = inbox ~= '' and who ~= token and tonumber(ready) > now
+      local fence = is_ready and number(room == 1 and counter, ttl, true) or -1
+      hold(who, room, now + (is_ready and ttl or math.min(1000, ttl)))
+      tell(fence)
+    end
+    leave(who)
+    has_moved = true
+  end
+end
+)";
+
+} // namespace part
+
+/// The first element of an answer to `take` or `ask`.
+inline constexpr std::int64_t busy = 0;     ///< then: holder's time left, waiters ahead, 1 if we will be called, holder
+inline constexpr std::int64_t granted = 1;  ///< then: the fencing number, or 0
+inline constexpr std::int64_t vanished = 2; ///< our place is gone before its time, and so is the lock
+
+/// SET NX PX for a token that may have the key already. KEYS: lock, and the counter if fenced. ARGV: token, ttl.
+inline constexpr lua take_text{part::head, part::not_ours, part::fencing, R"(
+local left = call('pttl', lock)
+if value and value ~= token then
+  not_ours()
+  return {0, left, 0, 0, value:sub(1, 8)}
+end
+local fence = number(KEYS[2], ARGV[2], true)
+call('set', lock, token, 'px', math.max(ARGV[2], left))
+return {1, fence}
+)"};
+inline constexpr script take{take_text.text(), "1501cf9f626e03e3203d7f6f1c495696d3293f2d"};
+
+/// Takes the lock if it is our turn, and otherwise a place in line. KEYS: lock, sharers, line, places, and the counter
+/// if fenced. ARGV: token, ttl, room, how long the place lasts (0: we want none), ticket (or minus the us that we have
+/// waited), stamp, inbox, 1 if we should still have a place.
+inline constexpr lua ask_text{part::head, part::fencing, part::sharing, part::line, R"(
+local ttl, room, place, ticket = tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4]), tonumber(ARGV[5])
+local taken, ours, holder = holders()
+if taken == 0 and ARGV[8] == '1' and not call('zscore', line, token) then return {2} end
+if not ours and (taken >= room or call('exists', line) == 1) then
+  -- If we cannot see the asker listen even now (a proxy, a missing right), its silence will mean nothing later.
+  local inbox = ARGV[7] ~= '' and listens(ARGV[7]) and ARGV[7] or ''
+  call('zadd', line, ticket == 1 and 'lt' or 'nx', ticket > 0 and ticket or us + ticket, token)
+  call('pexpire', line, 15000)
+  local ahead = first() == token and 0 or tonumber(try('zrank', line, token)) or math.min(call('zcard', line) - 1, 10)
+  -- Who asks while it is first has just proved that it is alive. For a moment that is as good as a SET on its way.
+  local ready = ahead == 0 and now + 50 or 0
+  -- Those far back ask less often, or a long line would keep the server from serving it.
+  local ends = now + (place > 0 and place + math.min(20 * ahead, 9000) or 1)
+  call('hset', places, token, string.format('%d %d %d %d %s %s', ends, ready, room, ttl, ARGV[6], inbox))
+  call('pexpire', places, 15000)
+  admit(false)
+  taken, ours, holder = holders()
+  if not ours then
+    if first() == token then ahead = 0 end
+    if place == 0 then leave(token) end
+    local left = call('pttl', lock)
+    if holder == shared and room > 1 then
+      left = (call('zrange', sharers, 0, 0, 'withscores')[2] or now) - now
+    end
+    -- Other libraries release without a word.
+    holder = holder or ''
+    local calls = ahead > 0 or holder == shared or holder == 'released' or holder:sub(1, 400):find('^%x+|.*@%d+$')
+    return {0, left, ahead, inbox ~= '' and calls and 1 or 0, holder:sub(1, 8)}
+  end
+end
+local fence = number(counter, ttl, true)
+hold(token, room, now + ttl)
+return {1, fence}
+)"};
+inline constexpr script ask{ask_text.text(), "2d7efab57e2235af7464bee37fe017c23a2a2098"};
+
+/// Makes the lease last for at least the ttl. Never acquires. KEYS: lock, and for a sharer the sharers. ARGV: token,
+/// ttl, and anything more to cut a longer lease down to it.
+inline constexpr lua renew_text{part::head, R"(
+if value == token then
+  return call('pexpire', lock, ARGV[3] and ARGV[2] or math.max(ARGV[2], call('pttl', lock)))
+end
+)", part::not_ours, R"(
+if value ~= shared or not KEYS[2] then return not_ours() end
+)", part::sharing, R"(
+if not select(2, holders()) then return not_ours() end
+call('zadd', sharers, ARGV[3] and 'xx' or 'gt', now + ARGV[2], token)
+end_with_last_sharer()
+return 1
+)"};
+inline constexpr script renew{renew_text.text(), "515de588a5d715147621f0888ee7b42cebea635d"};
+
+/// Raises the counter to a number if we hold the key, and answers as `take` does with what it holds then.
+/// KEYS: lock, counter. ARGV: token, ttl, the number.
+inline constexpr lua raise_text{part::head, part::not_ours, part::fencing, R"(
+if value ~= token then return not_ours() end
+return {1, number(KEYS[2], ARGV[2], false, ARGV[3])}
+)"};
+inline constexpr script raise{raise_text.text(), "8941ec7f1b15ab6754e1b1e0ae72e14b7e074eb3"};
+
+/// Compare-and-delete. KEYS: lock. ARGV: token, and the rest of a min_hold if there is one.
+inline constexpr lua drop_text{part::head, part::not_ours, part::free_it, R"(
+return value == token and 1 or not_ours()
+)"};
+inline constexpr script drop{drop_text.text(), "e985964e5e5ac9cb02876f730ab88bb37c96cb4c"};
+
+/// Removes whatever the token has, the lock or a place, and lets the next in. KEYS: as for `ask`, or for a sharer only
+/// the first two. ARGV: as for `drop`.
+inline constexpr lua release_text{part::head, part::free_it, R"(
+if value == token and try('exists', KEYS[3] or lock) ~= 1 then return 1 end
+)", part::fencing, part::sharing, part::line, R"(
+local ours = value == token
+local has_moved = ours
+if value == shared and select(2, holders()) then
+  ours = true
+  call('zrem', sharers, token)
+  if ARGV[2] then call('zadd', sharers, now + ARGV[2], 'released.' .. token) end
+  end_with_last_sharer()
+elseif not ours and line then
+  has_moved = first() == token
+  leave(token)
+end
+-- Whatever is wrong with the line, the lock is released.
+if line then pcall(admit, has_moved) end
+return ours and 1 or value == shared and -2 or value and -1 or 0
+)"};
+inline constexpr script release{release_text.text(), "3e37a8574c0ee2d461b571f0e1dccd0f25c75bfc"};
+
+/// Changes nothing. KEYS: lock, and the sharers if there can be any. Returns {the holder's token or nil, its time left}.
+/// Of sharers, that is the one whose lease ends last. The token is cut, in case the key is another program's.
+inline constexpr lua holder_text{part::head, R"(
+if value == shared and KEYS[2] then
+  value = 'released'
+  for _, each in ipairs(call('zrange', KEYS[2], -2000, -1)) do
+    if each:sub(1, 9) ~= 'released.' then value = each end
+  end
+end
+return {value and value:sub(1, 512), call('pttl', lock)}
+)"};
+inline constexpr script holder{holder_text.text(), "8637e62da9828b64ecdb84be626870b33292cb9f"};
+
+inline constexpr std::array all_scripts{&take, &ask, &renew, &raise, &drop, &release, &holder};
+
+} // namespace distlock::protocol
