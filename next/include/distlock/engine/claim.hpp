@@ -80,6 +80,8 @@ public:
     void lose(loss_reason why, time_point now);
     /// A script of the user's that is unanswered could still run during the next owner's lease.
     void count_open_script(int change) noexcept { open_scripts_ += change; }
+    /// The lease goes on in another thread.
+    void pass_to(detail::thread_number thread) noexcept { asked_.thread = thread; }
     void forget_claimant() noexcept { owner_ = nullptr; }
 
     phase state() const noexcept { return phase_; }
@@ -101,7 +103,7 @@ public:
     }
     bool has_open_script() const noexcept { return open_scripts_ > 0; }
     /// True once enough seats are free for the next owner, or their leases are over.
-    bool is_released() const noexcept { return phase_ >= phase::leaving && !is_open_release_; }
+    bool is_released() const noexcept { return phase_ >= phase::leaving && !open_release_; }
     release_outcome outcome() const;
     tally all() const noexcept { return {seats_, home_.links.size() > 1 ? (seats_.size() - 1) / 2 : 0}; }
 
@@ -124,6 +126,7 @@ private:
     void give_up(std::optional<failure> why, time_point now);
     void begin_to_leave(time_point now);
     void begin_anew(time_point now);
+    void close_release();
     void end(time_point now);
     time_point judge_answers(time_point now);
     time_point judge_split(time_point now);
@@ -156,6 +159,7 @@ private:
     claimant* owner_ = nullptr;
     std::unique_ptr<failure> error_;
     std::optional<holder> holder_;
+    std::optional<std::uint64_t> open_release_;
     question extension_;
     time_point valid_until_{}; // enough seats are ours until then
     time_point entered_at_ = never;
@@ -176,7 +180,6 @@ private:
     bool is_endangered_ = false;
     bool has_waited_ = false;
     bool has_looked_for_deadlock_ = false;
-    bool is_open_release_ = false;
 };
 
 inline claim::claim(context& home, std::shared_ptr<const terms> kind, const request& asked, std::string token)

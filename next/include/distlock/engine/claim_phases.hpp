@@ -262,8 +262,7 @@ inline void claim::begin_to_leave(time_point now) {
     phase_ = phase::leaving;
     left_at_ = now;
     extension_ = {};
-    is_open_release_ = true;
-    ++home_.open_releases;
+    open_release_ = home_.releases.begin();
     for (seat& each : seats_) {
         each.ignore_answer();
         each.forget_failures();
@@ -294,13 +293,19 @@ inline time_point claim::judge_release(time_point now) {
         end(now);
         return never;
     }
-    if (!all().too_many(owes) && std::exchange(is_open_release_, false) && --home_.open_releases == 0) {
-        home_.all_released();
+    if (!all().too_many(owes)) {
+        close_release();
     }
-    if (!is_open_release_ || all().too_many([](const seat& one) { return one.is_hopeless(); })) {
+    if (is_released() || all().too_many([](const seat& one) { return one.is_hopeless(); })) {
         tell(news::changed, now);
     }
     return next;
+}
+
+inline void claim::close_release() {
+    if (const auto number = std::exchange(open_release_, std::nullopt); number && home_.releases.end(*number)) {
+        home_.released();
+    }
 }
 
 inline void claim::end(time_point now) {
@@ -317,9 +322,7 @@ inline void claim::end(time_point now) {
     home_.schedule->set(*this, never);
     home_.claims.erase(token_);
     home_.seats -= seats_.size();
-    if (std::exchange(is_open_release_, false) && --home_.open_releases == 0) {
-        home_.all_released();
-    }
+    close_release();
     tell(news::changed, now);
 }
 

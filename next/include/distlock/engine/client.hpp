@@ -8,6 +8,7 @@
 #include "distlock/engine/loop.hpp"
 #include "distlock/engine/registry.hpp"
 
+#include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <functional>
@@ -54,17 +55,11 @@ public:
         links.clear();
     }
 
-    /// Returns whether all releases are through.
+    /// Returns whether all releases that have been begun so far are through.
     bool wait_for_releases(time_point deadline) {
         auto held = events.enter();
-        if (open_releases == 0) {
-            events.flush(held);
-            return true;
-        }
-        const auto mine = flushers_.emplace_back(std::make_shared<loop::bell>());
-        const bool is_through = events.wait(held, *mine, deadline, [this] { return open_releases == 0; });
-        std::erase(flushers_, mine);
-        return is_through;
+        return flushers_.wait(events, held, deadline,
+                              [this, all = releases.next()] { return releases.are_through(all); });
     }
 
     /// Sends a command once, and waits for its answer. A stop of the wait at the deadline does not stop the command.
@@ -88,19 +83,25 @@ public:
         return std::unexpected{failure{errc::unknown_outcome, "no reply in time", outlook::passes, true}};
     }
 
+    /// True if the masters of a quorum have turned out to be too few different servers for a majority.
+    bool has_too_few_masters() const {
+        std::size_t copies = 0;
+        for (auto each = links.begin(); each != links.end(); ++each) {
+            const auto is_same = [&](const auto& earlier) { return earlier->identity() == (*each)->identity(); };
+            copies += std::any_of(links.begin(), each, is_same) && !(*each)->identity().empty() ? 1U : 0U;
+        }
+        return links.size() - copies <= links.size() / 2;
+    }
+
     loop events;
     detail::workers callbacks{16};
 
 private:
     void random_octets(std::span<std::byte> out) override { lease_clock::random_octets(out); }
     std::chrono::system_clock::time_point time_of_day() override { return std::chrono::system_clock::now(); }
-    void all_released() override {
-        for (const auto& each : flushers_) {
-            events.wake(each);
-        }
-    }
+    void released() override { flushers_.wake(events); }
 
-    std::vector<std::shared_ptr<loop::bell>> flushers_;
+    waiters flushers_;
 };
 
 /// What a connection object, its watchdogs and its locks share. The last of them closes the sockets.

@@ -7,6 +7,7 @@
 
 #include <chrono>
 #include <cstddef>
+#include <cstdint>
 #include <deque>
 #include <map>
 #include <memory>
@@ -21,6 +22,31 @@ namespace distlock::engine {
 
 class claim;
 
+/// Numbers the releases, so that one can wait for those begun so far while other threads begin more.
+class open_releases {
+public:
+    std::uint64_t begin() {
+        is_open_.push_back(true);
+        return next() - 1;
+    }
+    /// Returns true if that was the oldest.
+    bool end(std::uint64_t number) {
+        const auto before = oldest_;
+        is_open_[number - oldest_] = false;
+        for (; !is_open_.empty() && !is_open_.front(); ++oldest_) {
+            is_open_.pop_front();
+        }
+        return oldest_ != before;
+    }
+    std::uint64_t next() const noexcept { return oldest_ + is_open_.size(); }
+    bool are_through(std::uint64_t all_below) const noexcept { return oldest_ >= all_below; }
+    bool empty() const noexcept { return is_open_.empty(); }
+
+private:
+    std::deque<bool> is_open_;
+    std::uint64_t oldest_ = 0;
+};
+
 /// What the claims of one connection share. It is all that they know of the world, so a simulation can stand in for it.
 class context {
 public:
@@ -34,8 +60,8 @@ public:
 
     virtual void random_octets(std::span<std::byte> out) = 0;
     virtual std::chrono::system_clock::time_point time_of_day() = 0;
-    /// `open_releases` has fallen to zero.
-    virtual void all_released() = 0;
+    /// Some of `releases` are through.
+    virtual void released() = 0;
     /// True if this thread has taken a lease that keeps `wanted` out for as long as the thread waits.
     virtual bool is_held_by(detail::thread_number thread, const terms& wanted, time_point now) const = 0;
 
@@ -52,7 +78,7 @@ public:
     milliseconds patience{0};                 ///< how long a try waits for the master whose vote would decide
     std::unordered_map<std::string_view, std::shared_ptr<claim>> claims; ///< by token, until each is gone
     std::size_t seats = 0;                                               ///< of all these claims
-    std::size_t open_releases = 0;
+    open_releases releases;
     /// Keys whose release has had to be repeated, so that a later attempt may have overtaken it.
     std::map<std::pair<const link*, std::string>, int> repeated_releases;
     std::deque<past_lease> past;

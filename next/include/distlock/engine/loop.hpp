@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/scope_exit.hpp"
 #include "distlock/detail/threads.hpp"
 #include "distlock/engine/timers.hpp"
 
@@ -147,6 +148,9 @@ public:
         }
     }
 
+    /// The same at once, for a thread that must not flush.
+    void alert(bell& whom) noexcept { &whom == poller_ ? interrupt() : whom.condition_.notify_one(); }
+
     /// Sends what is queued, and wakes who is to be woken. May let go of the mutex meanwhile.
     void flush(guard& held) {
         for (std::size_t i = 0; i < channels_.size(); ++i) { // NOLINT(modernize-loop-convert): it may grow meanwhile
@@ -276,6 +280,39 @@ private:
     bool is_stopping_ = false;
     std::condition_variable resting_;
     std::thread background_;
+};
+
+/// The threads that wait for one thing to change. Under the loop's mutex.
+class waiters {
+public:
+    template <class Done>
+    bool wait(loop& events, loop::guard& held, time_point deadline, Done done) {
+        if (done()) {
+            events.flush(held);
+            return true;
+        }
+        const auto mine = bells_.emplace_back(spare_ ? std::move(spare_) : std::make_shared<loop::bell>());
+        const detail::scope_exit leave{[&] {
+            std::erase(bells_, mine);
+            spare_ = mine;
+        }};
+        return events.wait(held, *mine, deadline, done);
+    }
+
+    void wake(loop& events) const {
+        for (const auto& each : bells_) {
+            events.wake(each);
+        }
+    }
+    void alert(loop& events) const noexcept {
+        for (const auto& each : bells_) {
+            events.alert(*each);
+        }
+    }
+
+private:
+    std::vector<std::shared_ptr<loop::bell>> bells_;
+    std::shared_ptr<loop::bell> spare_;
 };
 
 } // namespace distlock::engine

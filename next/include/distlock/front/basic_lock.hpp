@@ -1,0 +1,215 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/detail/fork.hpp"
+#include "distlock/detail/two_literals.hpp"
+#include "distlock/front/arguments.hpp"
+#include "distlock/front/home_of.hpp"
+#include "distlock/front/lockable.hpp"
+#include "distlock/front/owner.hpp"
+#include "distlock/front/settings.hpp"
+#include "distlock/lock_options.hpp"
+#include "distlock/outcome.hpp"
+#include "distlock/reply.hpp"
+
+#include <cstdint>
+#include <memory>
+#include <stop_token>
+#include <string>
+#include <string_view>
+#include <system_error>
+#include <utility>
+#include <vector>
+
+namespace distlock::front {
+
+/// The members of every lock on a server, beside those of `lockable`.
+///
+/// A lock object is a mutex: while one thread holds it, another one that locks it waits for unlock(). Any thread may
+/// unlock it. It can be moved, but not while another thread uses it. In a forked child it holds nothing.
+class basic_lock : public lockable {
+public:
+    basic_lock(basic_lock&&) noexcept = default;
+    basic_lock& operator=(basic_lock&& other) noexcept {
+        if (this != &other) {
+            close();
+            state_ = std::move(other.state_);
+        }
+        return *this;
+    }
+    /// Unlocks.
+    ~basic_lock() override { close(); }
+
+    /// Releases the lock, if it is held. It does not wait for the answer if the connection has a thread, which repeats
+    /// the release until it is through.
+    void unlock() noexcept {
+        lock_order::of_this_thread().note_unlock();
+        if (owner* const mine = if_used()) {
+            mine->unlock();
+        }
+    }
+
+    /// As unlock(), but waits for the answer: was the lock still ours? Without an answer it returns `unknown`, sets `ec`,
+    /// and may be called again. Fails with errc::not_held if there is nothing to release, or with errc::refused.
+    /// @{
+    release_outcome release() {
+        const auto got = release_lock();
+        const bool is_silence = !got && !got.error().thrown && got.error().code != errc::not_held &&
+                                got.error().code != errc::refused && got.error().code != errc::invalid_argument;
+        return is_silence ? release_outcome::unknown : or_throw("release", got);
+    }
+    release_outcome release(std::error_code& ec) { return or_set(ec, release_lock(), release_outcome::unknown); }
+    /// @}
+
+    /// The outcome of the last release, or `unknown` before the first. After unlock() it waits for the answer.
+    release_outcome last_release() const noexcept {
+        owner* const mine = if_used();
+        return mine != nullptr ? mine->last_release() : release_outcome::unknown;
+    }
+
+    /// Makes the lease last for `ttl` from now, by default the lock's own, even if that shortens it. Returns false if the
+    /// lease is lost or the lock is not held. After an error the lock is still ours.
+    /// @{
+    bool extend() { return extend(own_ttl()); }
+    bool extend(std::error_code& ec) { return extend(own_ttl(), ec); }
+    bool extend(milliseconds ttl) { return or_throw("extend", with_owner<bool>(&owner::extend, ttl)); }
+    bool extend(milliseconds ttl, std::error_code& ec) { return or_set(ec, with_owner<bool>(&owner::extend, ttl)); }
+    /// @}
+
+    /// True while the lease is granted, not released, and valid by our clock. No I/O. Ask this and not the guard, which
+    /// does not notice a loss.
+    /// @{
+    bool owns_lock() const noexcept { return look().is_owned; }
+    explicit operator bool() const noexcept { return owns_lock(); }
+    /// @}
+
+    /// When the present or last lease ends: its ttl from before the command was sent, less 1 % and 2 ms.
+    time_point valid_until() const noexcept { return look().valid_until; }
+
+    /// The time until then, or zero if the lock is not owned.
+    duration remaining() const noexcept {
+        const auto seen = look();
+        return seen.is_owned ? std::max(seen.valid_until - lease_clock::now(), duration::zero()) : duration::zero();
+    }
+
+    /// A token that is stopped when the lease is lost. Get a new one after each lock(). Its callbacks run on a thread of
+    /// the library, or inside a call on this lock.
+    std::stop_token stop_token() const { return state_ ? state_->here().stop_token() : std::stop_token{}; }
+
+    /// Why the last lease was lost, or `none`.
+    loss_reason lost() const noexcept { return look().lost; }
+
+    /// The fencing number of the present or last lease, which is greater than that of every earlier one; 0 before the
+    /// first, and for a reader. Throws errc::invalid_argument without lock_options::fenced.
+    std::uint64_t fence() const {
+        if (!fenced()) { // a resource would accept 0 from every owner
+            raise("fence", fail(errc::invalid_argument, key(), {}, "lock_options::fenced is not set").error());
+        }
+        return look().fence;
+    }
+
+    /// Runs a Lua script if the server finds that we hold the lock, in one atomic step, and returns its reply, which may
+    /// be an error. `keys` and `args` become its KEYS and ARGV. Fails with errc::not_held if the lease is over. It is never
+    /// repeated: after errc::unknown_outcome it may have run, or may still run while we hold the lock.
+    /// @{
+    reply eval_if_held(std::string_view script, const std::vector<std::string_view>& keys = {},
+                       const std::vector<std::string_view>& args = {}) {
+        return or_throw("eval_if_held", with_owner<reply>(&owner::eval_if_held, script, keys, args));
+    }
+    reply eval_if_held(std::string_view script, const std::vector<std::string_view>& keys,
+                       const std::vector<std::string_view>& args, std::error_code& ec) {
+        return or_set(ec, with_owner<reply>(&owner::eval_if_held, script, keys, args));
+    }
+    /// @}
+    /// `{{"a", "b"}}` is not two strings.
+    /// @{
+    reply eval_if_held(std::string_view, detail::list_in_double_braces,
+                       const std::vector<std::string_view>& = {}) = delete;
+    reply eval_if_held(std::string_view, const std::vector<std::string_view>&, detail::list_in_double_braces) = delete;
+    reply eval_if_held(std::string_view, detail::list_in_double_braces, const std::vector<std::string_view>&,
+                       std::error_code&) = delete;
+    reply eval_if_held(std::string_view, const std::vector<std::string_view>&, detail::list_in_double_braces,
+                       std::error_code&) = delete;
+    /// @}
+
+    /// Gives up the lease without releasing it, and returns its token for adopt(); an empty one if the lock is not held.
+    /// Fails with errc::unknown_outcome, and keeps the lease, after an eval_if_held() or a shortening extend() that has had
+    /// no answer: it could still hit the next owner.
+    /// @{
+    [[nodiscard]] std::string detach() { return or_throw("detach", with_owner<std::string>(&owner::detach)); }
+    std::string detach(std::error_code& ec) { return or_set(ec, with_owner<std::string>(&owner::detach)); }
+    /// @}
+
+    /// Takes over a lease that detach() has given up, in any process, with its fencing number. This lock's ttl, min_hold
+    /// and max_hold count from now. Returns false if the lease is over. After an error, call it again. Pass each token to
+    /// one object only, or two own the lock.
+    /// @{
+    bool adopt(const std::string& token) { return or_throw("adopt", adopt_lease(token)); }
+    bool adopt(const std::string& token, std::error_code& ec) { return or_set(ec, adopt_lease(token)); }
+    /// @}
+
+    /// The key's value, from the grant until unlock(); otherwise empty. Anybody who knows it can release the lock.
+    std::string_view token() const noexcept { return look().token; }
+
+    /// The text for the last error: key, server and reason.
+    std::string last_error() const {
+        owner* const mine = if_used();
+        return mine != nullptr ? mine->last_error() : std::string{};
+    }
+
+    std::string_view key() const noexcept override { return state_ ? state_->lock.key() : std::string_view{}; }
+    /// As in lock_options.
+    /// @{
+    milliseconds min_hold() const noexcept { return state_ ? state_->lock.usual->min_hold : milliseconds{0}; }
+    bool fenced() const noexcept { return state_ && state_->lock.usual->is_fenced; }
+    /// @}
+
+protected:
+    template <connection Conn>
+    basic_lock(Conn& conn, recipe kind, const lock_options& options)
+        : state_{new state{settings{home_of(conn), std::addressof(conn), std::move(kind), options}}} {}
+
+private:
+    friend inside;
+
+    struct state {
+        settings lock;
+        detail::per_process<owner> owners{};
+
+        owner& here() const { return owners.get(lock); }
+    };
+
+    owner* if_used() const noexcept { return state_ ? state_->owners.find() : nullptr; }
+    owner::view look() const noexcept {
+        owner* const mine = if_used();
+        return mine != nullptr ? mine->look() : owner::view{};
+    }
+    milliseconds own_ttl() const noexcept { return state_ ? state_->lock.usual->ttl : usual_ttl; }
+    void close() noexcept {
+        if (owner* const mine = if_used()) {
+            const detail::kept_errno callers;
+            mine->close();
+        }
+    }
+
+    template <class T, class Operation, class... Arguments>
+    result<T> with_owner(Operation operation, const Arguments&... arguments) {
+        if (!state_) {
+            return fail(errc::invalid_argument, {}, {}, "this lock object has been moved from");
+        }
+        return (state_->here().*operation)(arguments...);
+    }
+
+    result<bool> acquire_lock(const wish& wanted) override { return with_owner<bool>(&owner::acquire, wanted); }
+    result<bool> adopt_lease(const std::string& token) { return with_owner<bool>(&owner::adopt, token); }
+    result<release_outcome> release_lock() {
+        lock_order::of_this_thread().note_unlock();
+        return with_owner<release_outcome>(&owner::release);
+    }
+    lease_facts facts_of_lease() const { return state_ ? state_->here().facts() : lease_facts{}; }
+    void take_lease_over() { state_->here().take_lease_over(); }
+
+    std::unique_ptr<state> state_;
+};
+
+} // namespace distlock::front
