@@ -1,0 +1,38 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/connection.hpp"
+#include "distlock/detail/two_literals.hpp"
+#include "distlock/hiredis.hpp" // IWYU pragma: export
+
+#include <string_view>
+
+namespace distlock {
+
+/// The connection that a program makes once, and shares between all its threads and locks:
+///
+///     distlock::pool redis{"redis://127.0.0.1:6379"};
+///     distlock::redis_lock lock{redis, "orders:42"}; // in any thread
+///
+/// It is a `Conn`, and adds nothing to it.
+template <connection Conn = hiredis_connection>
+class pool : public Conn {
+public:
+    /// Leads to the server at this URL: see hiredis_connection. No I/O.
+    explicit pool(std::string_view server_url, const hiredis_options& options = {})
+        : Conn{server_url, options} {}
+    /// A URL names one server.
+    explicit pool(detail::mistaken_url, const hiredis_options& = {}) = delete;
+
+    /// Leads to the same server as `like`, with the same options, but over sockets of its own.
+    explicit pool(const Conn& like)
+        : Conn{like.home()->plan} {}
+
+    /// Another pool, with sockets of its own.
+    pool another() const { return pool{static_cast<const Conn&>(*this)}; }
+};
+
+/// Deduces a pool for one server.
+pool(std::string_view, const hiredis_options& = {}) -> pool<hiredis_connection>;
+
+} // namespace distlock

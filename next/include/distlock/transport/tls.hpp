@@ -1,0 +1,37 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+#include "distlock/engine/link.hpp"
+
+#include <expected>
+#include <memory>
+#include <string>
+#include <string_view>
+
+namespace distlock::transport {
+
+/// The client's side of one TLS connection. It only reads and writes memory.
+class tls_filter {
+public:
+    using result = std::expected<void, engine::failure>;
+
+    virtual ~tls_filter() = default;
+
+    /// Takes octets from the server, and appends what they say to `plain`. The first call, with none, begins the
+    /// handshake. A rejected certificate is errc::refused.
+    virtual result decrypt(std::string_view wire, std::string& plain) = 0;
+    /// Appends to `wire` what the filter itself has to say, and then `plain`, which is empty until is_established().
+    virtual result encrypt(std::string_view plain, std::string& wire) = 0;
+    virtual bool is_established() const = 0;
+};
+
+/// What hiredis_options::tls points to. All threads may use it at once.
+class tls_provider {
+public:
+    virtual ~tls_provider() = default;
+
+    /// A filter that only accepts a certificate for `host`.
+    virtual std::expected<std::unique_ptr<tls_filter>, engine::failure> filter_for(const std::string& host) const = 0;
+};
+
+} // namespace distlock::transport
