@@ -7,8 +7,6 @@
 set(asio_server_targets distlock_asio)
 set(fenced_table_packages SQLite3 libsqlite3-dev)
 set(fenced_table_targets SQLite3::SQLite3)
-set(seckill_packages CLI11 libcli11-dev)
-set(seckill_targets CLI11::CLI11)
 set(with_lock_packages CLI11 libcli11-dev)
 set(with_lock_targets CLI11::CLI11)
 

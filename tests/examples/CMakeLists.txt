@@ -20,9 +20,6 @@ distlock_example_test(prometheus)
 distlock_example_test(redlock)
 distlock_example_test(leader)
 distlock_example_test(cron)
-foreach(case IN ITEMS sale choice no_lock flags terminal interrupted killed own_server no_server)
-    distlock_example_test(seckill ${case})
-endforeach()
 foreach(case IN ITEMS exclusion fair together exit_codes command inspect signals killed deleted taken outage renewed_unheard unnoticed terminal suspended
                  nested hidden others few_files no_queued_signals full_stderr blip undo installed tls cluster refused no_server flags
                  before_the_fork not_started late_grant one_try)

@@ -41,7 +41,7 @@ inline std::vector<setting> all_settings() {
         {5, "yield", retry::yield{}},
         {6, "back-off", retry::backoff{}},
         {7, "in line, the default", {}, lock_kind::redis_lock},
-        {8, "process_lock", retry::backoff{}, lock_kind::process_lock},
+        {8, "process_lock", {}, lock_kind::process_lock},
     };
 }
 

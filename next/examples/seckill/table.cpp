@@ -107,11 +107,7 @@ void print_tables(std::ostream& out, const std::vector<finished_sale>& sales, co
     out << "\nfailed: no lock within " << spoken(chosen.deadline)
         << " (these requests count in all times but the longest wait, which is\n"
            "  that of the slowest buyer who got the lock)\n"
-           "commands: what the lock sent, by INFO commandstats: SET, EVAL, EVALSHA, BLPOP, DELEX and DELIFEQ "
-           "without the\n"
-           "  SETs of the sale and of scripts, failed requests' attempts included (a command that the server does not "
-           "know is not "
-           "counted)\n";
+           "commands: the attempts and releases that the lock sent.\n";
 }
 
 bool print_proof(std::ostream& out, const std::vector<finished_sale>& sales, const options& chosen) {

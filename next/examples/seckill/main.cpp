@@ -27,7 +27,7 @@ using namespace seckill;
 
 /// Raises the limit on open files, for the buyers and for the private server, which inherits it.
 void allow_descriptors(std::uint64_t buyers) {
-    const rlim_t needed = 2 * buyers + 128;
+    const rlim_t needed = 3 * buyers + 128; // for each connection two sockets, and one to wake its loop
     rlimit limit{};
     getrlimit(RLIMIT_NOFILE, &limit);
     if (limit.rlim_cur == RLIM_INFINITY || limit.rlim_cur >= needed) {

@@ -34,31 +34,6 @@ inline distlock::reply ask(distlock::hiredis_connection& redis, words argv) {
     return checked(redis.execute({argv.begin(), argv.size()}, soon(), ec), ec, redis);
 }
 
-/// The replies to two commands that were sent in one round trip.
-struct both {
-    distlock::reply first;
-    distlock::reply second;
-};
-inline both ask(distlock::hiredis_connection& redis, words first, words second) {
-    std::error_code ec;
-    const auto send = [&](words argv) {
-        redis.send({argv.begin(), argv.size()}, soon(), ec);
-        checked({}, ec, redis);
-    };
-    const auto receive = [&] { return checked(redis.receive(soon(), ec), ec, redis); };
-    try {
-        send(first);
-        send(second);
-        auto one = receive();
-        return {std::move(one), receive()};
-    } catch (const std::runtime_error&) {
-        while (redis.received() < redis.sent()) { // or the next caller would get our reply
-            redis.receive(soon(), ec);
-        }
-        throw;
-    }
-}
-
 /// Returns the value of `field` in this section of INFO, up to the end of the line. Empty if there is no such field.
 inline std::string info(distlock::hiredis_connection& redis, std::string_view section, std::string_view field) {
     const auto text = '\n' + ask(redis, {"INFO", section}).text();

@@ -62,11 +62,25 @@ private:
 };
 
 using polling_lock = distlock::redis_lock<hiredis_connection, any_policy>;
-using shared_lock = distlock::process_lock<polling_lock>;
+using waiting_lock = distlock::redis_lock<hiredis_connection>;
+using shared_lock = distlock::process_lock<waiting_lock>;
 
 // With a thousand spinning buyers, a reply may take seconds. That should not count as an outage.
 const distlock::hiredis_options patient{.connect_timeout = std::chrono::seconds{10},
                                         .command_timeout = std::chrono::seconds{10}};
+
+/// Counts the attempts and releases that the locks send.
+class command_counter final : public distlock::observer {
+public:
+    std::atomic<std::uint64_t> count = 0;
+
+    void acquired(std::string_view /*key*/, duration /*waited*/, std::uint64_t attempts) override {
+        count += attempts + 1;
+    }
+    void contended(std::string_view /*key*/, duration /*waited*/, std::uint64_t attempts) override {
+        count += attempts;
+    }
+};
 
 /// What all buyers share.
 struct shop {
@@ -87,8 +101,10 @@ struct shop {
     std::atomic<int> inside = 0;
     std::atomic<bool> has_broken_off{false}; // a purchase has, so the server's counter may be too high
 
+    command_counter commands{};
+    distlock::lock_options lease{.ttl = chosen.ttl, .observe = &commands};
     hiredis_connection redis{url, patient};
-    polling_lock one_for_all{redis, lock_key, {.ttl = chosen.ttl}, how.policy};
+    waiting_lock one_for_all{redis, lock_key, lease};
     shared_lock shared{one_for_all};
 
     std::mutex mutex{}; // guards the members below
@@ -137,15 +153,14 @@ public:
 
 private:
     static std::unique_ptr<entrance> way_in(shop& where, hiredis_connection& redis) {
-        const distlock::lock_options lease{.ttl = where.chosen.ttl};
+
         switch (where.how.lock) {
         case lock_kind::redis_lock:
-            return std::make_unique<entrance_by<distlock::redis_lock<hiredis_connection>>>(redis, where.lock_key,
-                                                                                           lease);
+            return std::make_unique<entrance_by<waiting_lock>>(redis, where.lock_key, where.lease);
         case lock_kind::process_lock:
             return std::make_unique<entrance_by<shared_lock&>>(where.shared);
         default:
-            return std::make_unique<entrance_by<polling_lock>>(redis, where.lock_key, lease, where.how.policy);
+            return std::make_unique<entrance_by<polling_lock>>(redis, where.lock_key, where.lease, where.how.policy);
         }
     }
 
@@ -176,15 +191,14 @@ private:
     void buy() {
         bool alone = shop_.inside++ == 0;
         try {
-            const auto [counted, stock] = ask(redis_, {"INCR", shop_.inside_key}, {"GET", shop_.stock_key});
+            const auto counted = ask(redis_, {"INCR", shop_.inside_key});
             alone = alone && (counted.is_integer(1) || shop_.has_broken_off);
-            const auto left = stock_in(stock);
+            const auto left = stock_in(ask(redis_, {"GET", shop_.stock_key}));
             if (left > 0) {
-                ask(redis_, {"SET", shop_.stock_key, std::to_string(left - 1)}, {"DECR", shop_.inside_key});
+                ask(redis_, {"SET", shop_.stock_key, std::to_string(left - 1)});
                 ++mine_.sold;
-            } else {
-                ask(redis_, {"DECR", shop_.inside_key});
             }
+            ask(redis_, {"DECR", shop_.inside_key});
         } catch (const std::exception& why) {
             ++mine_.broken;
             shop_.has_broken_off = true;
@@ -207,22 +221,6 @@ std::string fresh_prefix() {
     std::uint64_t number = 0;
     distlock::lease_clock::random_octets(std::as_writable_bytes(std::span{&number, 1}));
     return "{seckill:" + std::to_string(number) + "}:";
-}
-
-/// Counts the commands that the lock may have sent. A polling lock sends SET to acquire; EVAL, EVALSHA, DELEX or
-/// DELIFEQ to release; and EVAL or EVALSHA to ask for the holder's remaining time. Its count includes the sale's own
-/// SETs. A lock with a queue sends only EVAL, EVALSHA and BLPOP, so SET is left out: those come from its scripts and
-/// from the sale.
-std::uint64_t calls_so_far(hiredis_connection& redis, bool queues) {
-    std::uint64_t sum = 0;
-    for (const std::string_view command : {"set", "eval", "evalsha", "blpop", "delex", "delifeq"}) {
-        if (queues && command == "set") {
-            continue;
-        }
-        const auto stats = info(redis, "commandstats", std::string{"cmdstat_"}.append(command)); // calls=12,usec=…
-        sum += stats.starts_with("calls=") ? std::strtoull(stats.c_str() + 6, nullptr, 10) : 0;
-    }
-    return sum;
 }
 
 /// Keeps the stock and the counter on the server for the duration of the sale.
@@ -305,8 +303,7 @@ sale_result hold_sale(const options& chosen, const setting& how, const std::stri
     shop here{chosen, how, url, prefix + "lock", prefix + "stock", prefix + "inside"};
     hiredis_connection redis{url};
     stall goods{redis, here};
-    const bool queues = how.lock == lock_kind::redis_lock;
-    const auto calls_before = calls_so_far(redis, queues);
+
     clock::time_point begin;
     {
         crowd buyers{here};
@@ -326,8 +323,7 @@ sale_result hold_sale(const options& chosen, const setting& how, const std::stri
     }
     result.total = here.end - begin;
     std::sort(result.times.begin(), result.times.end());
-    const auto other_calls = calls_before + (queues ? 0 : result.sold);
-    result.lock_commands = std::max(calls_so_far(redis, queues), other_calls) - other_calls; // a restart resets them
+    result.lock_commands = here.commands.count;
     result.left = goods.left();
     return std::move(result);
 }
