@@ -61,8 +61,9 @@ public:
     /// Makes `owner.current` a new claim, and sends its first commands. `token` is only for manner::adopt.
     static void start(context& home, claimant& owner, std::shared_ptr<const terms> kind, const request& asked,
                       time_point now, std::string token = {});
-    /// Sends a past release once more to a server that may have missed it.
-    static void release_again(context& home, const context::past_lease& past, const link& server, time_point now);
+    /// Sends a past release once more to a server that may have missed it. If it `is_needed`, flush() waits for it.
+    static void release_again(context& home, const context::past_lease& past, const link& server, bool is_needed,
+                              time_point now);
 
     // ---- for the claimant
 
@@ -212,7 +213,8 @@ inline void claim::start(context& home, claimant& owner, std::shared_ptr<const t
     made->ring(now);
 }
 
-inline void claim::release_again(context& home, const context::past_lease& past, const link& server, time_point now) {
+inline void claim::release_again(context& home, const context::past_lease& past, const link& server, bool is_needed,
+                                 time_point now) {
     const auto made = std::make_shared<claim>(home, past.kind, request{}, past.token);
     for (seat& each : made->seats_) {
         each.has_trace = each.server == &server;
@@ -221,6 +223,9 @@ inline void claim::release_again(context& home, const context::past_lease& past,
     made->keep_until_ = past.keep_until;
     made->enroll();
     made->begin_to_leave(now);
+    if (!is_needed) {
+        made->close_release();
+    }
     home.schedule->set(*made, now);
 }
 

@@ -225,16 +225,16 @@ inline time_point claim::judge_extension(time_point now) {
         return never;
     }
     const tally votes = all();
-    request limits = asked_;
-    limits.outlasts_outages = false;
-    const time_point by_outage = outage_ends_wait(votes, limits);
     if (votes.enough([](const seat& one) { return one.has_extension; })) {
         renewals_until_ = std::max(renewals_until_, valid_until_);
     } else if (lost_ == loss_reason::none) {
-        if (by_outage > now && !votes.too_many([](const seat& one) {
-                return one.is_hopeless() || !(one.owes_extension || one.has_extension);
-            })) {
-            return by_outage;
+        const time_point fails_at = votes.first_for_too_many([&](const seat& one) {
+            return one.has_extension                          ? never
+                   : one.owes_extension && !one.is_hopeless() ? silent_too_long(one, asked_.give_up_after)
+                                                              : now;
+        });
+        if (fails_at > now) {
+            return fails_at;
         }
         error_ = std::make_unique<failure>(trouble(votes));
     }

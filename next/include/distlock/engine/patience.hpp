@@ -19,14 +19,15 @@ inline time_point unanswered_since(const tally& all) {
     return all.first_for_too_many([](const seat& one) { return one.asked_at; });
 }
 
-/// When the servers will have given no useful answer for too long.
+/// When a seat will have had no useful answer for too long.
+inline time_point silent_too_long(const seat& one, milliseconds give_up_after) {
+    return detail::after(one.asked_at, one.problem ? give_up_after : std::max(give_up_after, grace));
+}
+
 inline time_point outage_ends_wait(const tally& all, const request& asked) {
     return all.first_for_too_many([&](const seat& one) {
-        if (one.asked_at == never ||
-            (asked.outlasts_outages && one.server->heard_at(one.names->lock) != time_point{})) {
-            return never;
-        }
-        return detail::after(one.asked_at, one.problem ? asked.give_up_after : std::max(asked.give_up_after, grace));
+        const bool outlasts = asked.outlasts_outages && one.server->heard_at(one.names->lock) != time_point{};
+        return outlasts ? never : silent_too_long(one, asked.give_up_after);
     });
 }
 
@@ -51,9 +52,8 @@ inline time_point deadline_ends_wait(const tally& all, const request& asked, tim
 
 /// When a key that never expires has been in the way for too long.
 inline time_point endless_key_ends_wait(const tally& all, const request& asked) {
-    return all.first_for_too_many([&](const seat& one) {
-        return one.endless_since == never ? never : detail::after(one.endless_since, asked.give_up_after);
-    });
+    return all.first_for_too_many(
+        [&](const seat& one) { return detail::after(one.endless_since, asked.give_up_after); });
 }
 
 inline failure endless_key() {

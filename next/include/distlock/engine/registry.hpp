@@ -47,6 +47,13 @@ public:
         for (const auto& [token, each] : claims) {
             each->speak_again(which, false, now);
         }
+        // Even an idle connection has to find out whether the next server lacks its releases. Repeating one does that.
+        const auto last = std::max_element(past.begin(), past.end(), [](const auto& left, const auto& right) {
+            return left.left_until < right.left_until;
+        });
+        if (last != past.end() && last->left_until > now && !claims.contains(last->token)) {
+            claim::release_again(*this, *last, which, false, now);
+        }
     }
 
     void replaced(link& which, time_point now) override {
@@ -55,7 +62,7 @@ public:
         }
         for (const auto& each : past) {
             if (each.left_until > now && !claims.contains(each.token)) {
-                claim::release_again(*this, each, which, now);
+                claim::release_again(*this, each, which, true, now);
             }
         }
     }

@@ -79,16 +79,16 @@ public:
     /// True while the lease is granted, not released, and valid by our clock. No I/O. Ask this and not the guard, which
     /// does not notice a loss.
     /// @{
-    bool owns_lock() const noexcept { return look().is_owned; }
+    bool owns_lock() const noexcept { return facts_of_lease().is_owned; }
     explicit operator bool() const noexcept { return owns_lock(); }
     /// @}
 
     /// When the present or last lease ends: its ttl from before the command was sent, less 1 % and 2 ms.
-    time_point valid_until() const noexcept { return look().valid_until; }
+    time_point valid_until() const noexcept { return facts_of_lease().valid_until; }
 
     /// The time until then, or zero if the lock is not owned.
     duration remaining() const noexcept {
-        const auto seen = look();
+        const auto seen = facts_of_lease();
         return seen.is_owned ? std::max(seen.valid_until - lease_clock::now(), duration::zero()) : duration::zero();
     }
 
@@ -97,7 +97,7 @@ public:
     std::stop_token stop_token() const { return state_ ? state_->here().stop_token() : std::stop_token{}; }
 
     /// Why the last lease was lost, or `none`.
-    loss_reason lost() const noexcept { return look().lost; }
+    loss_reason lost() const noexcept { return facts_of_lease().lost; }
 
     /// The fencing number of the present or last lease, which is greater than that of every earlier one; 0 before the
     /// first, and for a reader. Throws errc::invalid_argument without lock_options::fenced.
@@ -105,7 +105,7 @@ public:
         if (!fenced()) { // a resource would accept 0 from every owner
             raise("fence", fail(errc::invalid_argument, key(), {}, "lock_options::fenced is not set").error());
         }
-        return look().fence;
+        return facts_of_lease().fence;
     }
 
     /// Runs a Lua script if the server finds that we hold the lock, in one atomic step, and returns its reply, which may
@@ -149,7 +149,7 @@ public:
     /// @}
 
     /// The key's value, from the grant until unlock(); otherwise empty. Anybody who knows it can release the lock.
-    std::string_view token() const noexcept { return look().token; }
+    std::string_view token() const noexcept { return facts_of_lease().token; }
 
     /// The text for the last error: key, server and reason.
     std::string last_error() const {
@@ -180,14 +180,14 @@ private:
     };
 
     owner* if_used() const noexcept { return state_ ? state_->owners.find() : nullptr; }
-    owner::view look() const noexcept {
+    lease_facts facts_of_lease() const noexcept {
         owner* const mine = if_used();
-        return mine != nullptr ? mine->look() : owner::view{};
+        return mine != nullptr ? mine->facts() : lease_facts{};
     }
     milliseconds own_ttl() const noexcept { return state_ ? state_->lock.usual->ttl : usual_ttl; }
     void close() noexcept {
         if (owner* const mine = if_used()) {
-            const detail::kept_errno callers;
+
             mine->close();
         }
     }
@@ -206,7 +206,7 @@ private:
         lock_order::of_this_thread().note_unlock();
         return with_owner<release_outcome>(&owner::release);
     }
-    lease_facts facts_of_lease() const { return state_ ? state_->here().facts() : lease_facts{}; }
+
     void take_lease_over() { state_->here().take_lease_over(); }
 
     std::unique_ptr<state> state_;

@@ -5,8 +5,10 @@
 #include "distlock/detail/time.hpp"
 #include "distlock/front/lock_order.hpp"
 #include "distlock/front/result.hpp"
+#include "distlock/outcome.hpp"
 
 #include <chrono>
+#include <cstdint>
 #include <stop_token>
 #include <string_view>
 #include <system_error>
@@ -140,13 +142,18 @@ private:
     }
 };
 
-/// What a lock that wraps another one has to know of it, beyond its public members.
+/// What a lock can tell without I/O, of itself and of its present or last lease.
 struct lease_facts {
+    bool is_owned = false;
     bool is_renewed = false;
-    bool is_personal = false; ///< it has a fencing number or a min_hold, so each owner needs its own
+    bool is_personal = false;     ///< it has a fencing number or a min_hold, so each owner needs its own
+    bool is_thread_bound = false; ///< only the thread that has locked it can unlock it
     bool polls = false;
-    bool is_thread_bound = false;                        ///< only the thread that has locked it can unlock it
+    loss_reason lost = loss_reason::none;
+    detail::time_point valid_until{};
     detail::time_point unanswered_since = detail::never; ///< for a thread that is acquiring it
+    std::uint64_t fence = 0;
+    std::string_view token{};
 };
 
 /// The library's way to the private members of its locks.
