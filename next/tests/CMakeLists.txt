@@ -2,7 +2,8 @@
 #
 # A folder with a CMakeLists.txt describes itself. The *.test.cpp files of any other folder become one program,
 # <folder>_tests, whose tests have the folder's name as their label. A suite whose name ends with "Slow", and a test
-# whose name starts with it, has the label "slow" too.
+# whose name starts with it, has the label "slow" too. So has a suite whose name ends with "Alone": it overloads the
+# machine, and no other test runs beside it.
 
 add_subdirectory(support)
 
@@ -30,8 +31,10 @@ function(distlock_test_program name)
         target_precompile_headers(${name}_tests PRIVATE <distlock/distlock.hpp> <distlock/pool.hpp> <gtest/gtest.h>)
     endif()
     set(slow "*Slow.*:*Slow/*.*:*.Slow*")
-    distlock_shards(${name}_tests ${name} ${name} 12 "-${slow}")
+    distlock_shards(${name}_tests ${name} ${name} 12 "-${slow}:*Alone.*")
     distlock_shards(${name}_tests ${name}.slow "${name};slow" 3 "${slow}")
+    distlock_shards(${name}_tests ${name}.alone "${name};slow" 1 "*Alone.*")
+    set_tests_properties(${name}.alone.0 PROPERTIES RUN_SERIAL ON)
 endfunction()
 
 file(GLOB folders CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} */CMakeLists.txt */*.test.cpp)

@@ -3,15 +3,17 @@
 # Checks that the headers in INCLUDE/distlock include only their own layer and lower ones, and never in a circle.
 cmake_minimum_required(VERSION 4.4)
 
-# From the bottom up. "vocabulary" and "public" are the headers outside the folders.
-set(layers vocabulary detail protocol engine transport front public)
-set(vocabulary clock connection endpoint error lock_options observer outcome reply retry)
+# From the bottom up. Outside the folders, the vocabulary is on the level of detail/, and all other headers are public.
+set(layers detail protocol engine transport front public)
+set(vocabulary clock connection endpoint error lock_info lock_options observer outcome reply retry)
 
 function(layer_of header result)
     cmake_path(GET header PARENT_PATH layer)
     cmake_path(GET header STEM name)
     if(NOT layer AND name IN_LIST vocabulary)
-        set(layer vocabulary)
+        set(layer detail)
+    elseif(header STREQUAL "renewer.hpp") # users name it, and the fronts need its inside
+        set(layer front)
     elseif(NOT layer)
         set(layer public)
     endif()

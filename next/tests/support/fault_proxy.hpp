@@ -32,8 +32,8 @@ struct at_command {
     static at_command word(std::string first, std::size_t n = 1);
     static at_command every(std::string first);
     static at_command every();
-    /// The n-th script over a single key, which is how a redis_lock releases it; 0: every one.
-    static at_command release(std::size_t n = 1);
+    /// The n-th command that has this text in one of its words, for example a token.
+    static at_command with(std::string_view text, std::size_t n = 1);
 };
 
 /// What goes wrong with one command. `then` says whether the connection is closed afterwards, or goes silent: it stays
