@@ -80,8 +80,10 @@ public:
             return;
         }
         auto& [turns, run] = this->here();
-        if (lease_clock::now() - run.began<longest_run_&& this->wrapped().remaining()> run.need &&
-            !front::inside::facts(this->wrapped()).is_personal && turns.pass_on()) {
+        const auto lease = front::inside::facts(this->wrapped());
+        const auto now = lease_clock::now();
+        const bool is_long_enough = lease.is_owned && lease.valid_until - now > run.need;
+        if (now - run.began < longest_run_ && is_long_enough && !lease.is_personal && turns.pass_on()) {
             return;
         }
         leave([](Lock& its) { its.unlock(); });

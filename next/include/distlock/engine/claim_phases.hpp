@@ -204,13 +204,13 @@ inline void claim::extend(milliseconds lease, time_point now) {
     error_.reset();
     for (seat& each : seats_) {
         each.has_extension = false;
-        each.owes_extension = each.said == verdict::ours;
-        if (each.owes_extension) {
+        each.owes_extension = true;
+        each.due = now; // a master of a quorum may have to join first
+        each.forget_failures();
+        if (each.said == verdict::ours) {
             each.ignore_answer(); // that of a renewal would raise the validity again
-            each.forget_failures();
-        }
-        if (extension_.what == step::cut) {
-            each.held_until = std::min(each.held_until, until);
+        } else if (each.awaits_answer) {
+            each.asked_at = now;
         }
     }
     if (extension_.what == step::cut) {

@@ -75,7 +75,7 @@ inline question claim::while_waiting(std::size_t index, time_point now) const {
 }
 
 inline question claim::while_held(const seat& at, time_point now) const {
-    if (at.owes_extension) {
+    if (at.owes_extension && at.said == verdict::ours) {
         question next = extension_;
         next.stays = std::chrono::ceil<milliseconds>(keep_until_ - now);
         return next;
@@ -110,6 +110,7 @@ inline question claim::while_leaving(const seat& at, time_point now) const {
 inline void claim::send(seat& at, question asking) {
     if (asking.what == step::cut) {
         asking.cap_before = std::exchange(at.cap, std::min(at.cap, asking.lease));
+        at.held_until = std::min(at.held_until, validity(asking.sent, asking.lease));
     }
     if (asking.is_attempt()) {
         at.stamp = validity(asking.sent, std::min(asking.lease, at.cap));

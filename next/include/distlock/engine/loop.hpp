@@ -173,7 +173,7 @@ public:
 
     /// Returns `done()`, as soon as that is true or at `deadline`. Whoever makes it true calls wake().
     template <class Done>
-    bool wait(guard& held, bell& mine, time_point deadline, Done done) {
+    bool wait(guard& held, bell& mine, time_point deadline, const Done& done) {
         flush(held);
         for (auto now = lease_clock::now(); !done() && now < deadline; now = lease_clock::now()) {
             if (has_thread_ && !is_polling_) {
@@ -286,7 +286,7 @@ private:
 class waiters {
 public:
     template <class Done>
-    bool wait(loop& events, loop::guard& held, time_point deadline, Done done) {
+    bool wait(loop& events, loop::guard& held, time_point deadline, const Done& done) {
         if (done()) {
             events.flush(held);
             return true;

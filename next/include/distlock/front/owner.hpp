@@ -80,7 +80,7 @@ public:
         });
     }
 
-    void unlock() noexcept {
+    void unlock() noexcept { // NOLINT(bugprone-exception-escape): as in any destructor, no memory ends the program
         const detail::kept_errno callers;
         guard held = client_.events.enter();
         const bool has_turn = let_go();
@@ -339,8 +339,8 @@ private:
     // ---- calls
 
     template <class Done>
-    void wait(guard& held, time_point deadline, Done done) {
-        waiters_.wait(client_.events, held, deadline, std::move(done));
+    void wait(guard& held, time_point deadline, const Done& done) {
+        waiters_.wait(client_.events, held, deadline, done);
     }
     time_point patience() const {
         return detail::after(lease_clock::now(), std::max(lock_.give_up_after, engine::grace));

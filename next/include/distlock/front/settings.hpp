@@ -22,10 +22,9 @@ namespace distlock::front {
 /// A lock object's arguments, checked. They never change.
 struct settings {
     /// Throws errc::invalid_argument. `conn` is the address of the lock's connection object.
-    settings(std::shared_ptr<const engine::home> of_connection, const void* conn, recipe kind,
+    settings(const std::shared_ptr<const engine::home>& of_connection, const void* conn, recipe kind,
              const lock_options& options)
-        : home{of_connection->plan.has_thread || options.watchdog == nullptr ? std::move(of_connection)
-                                                                             : options.watchdog->home()}
+        : home{of_connection->plan.has_thread || options.watchdog == nullptr ? of_connection : options.watchdog->home()}
         , retry{std::move(kind.retry)}
         , max_hold{options.max_hold}
         , give_up_after{options.give_up_after}

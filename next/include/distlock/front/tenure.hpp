@@ -85,7 +85,7 @@ public:
 
     /// A token is never asked with again once it has been released, nor by two claims at once.
     bool may_adopt(const std::string& token) const {
-        return !client_.claims.contains(token) && !(lease_ && lease_->token() == token && !was_handed_over_);
+        return !client_.claims.contains(token) && (!lease_ || lease_->token() != token || was_handed_over_);
     }
 
     // ---- holding
@@ -122,7 +122,7 @@ public:
         lease_->leave(now);
         has_outcome_ = true;
         if (lock_.observe != nullptr) {
-            untold_.push_back({lease_, now - lease_->entered_at()});
+            untold_.emplace_back(lease_, now - lease_->entered_at());
         }
         return true;
     }
