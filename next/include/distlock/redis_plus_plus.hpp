@@ -25,8 +25,8 @@
 namespace distlock {
 
 /// A connection that a `sw::redis::Redis` makes, with its server or Sentinel, login and TLS. It takes none from the
-/// pool of redis-plus-plus. All threads may use it at any time; a thread of its own sends their commands, one at a time,
-/// and renews leases.
+/// pool of redis-plus-plus. All threads may use it at any time; a thread of its own sends their commands, one at a
+/// time, and renews leases.
 ///
 ///     sw::redis::Redis yours{"redis://127.0.0.1:6379?connect_timeout=1s&socket_timeout=2s"};
 ///     distlock::redis_plus_plus connection{yours};

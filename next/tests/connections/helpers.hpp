@@ -36,8 +36,8 @@ template <class Action>
 
 /// Tries once, and gives the lock back.
 template <class Conn>
-bool can_lock(Conn& conn, std::string key = "k", const lock_options& options = {}) {
-    redis_lock lock{conn, std::move(key), options};
+bool can_lock(Conn& conn, const std::string& key = "k", const lock_options& options = {}) {
+    redis_lock lock{conn, key, options};
     return lock.try_lock() && lock.release() == release_outcome::released;
 }
 

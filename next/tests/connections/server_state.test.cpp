@@ -72,17 +72,13 @@ TYPED_TEST(ServerState, OneThatHasJustComeUpIsLeftToTheOwnersEvenWithoutInfo) {
 }
 
 TYPED_TEST(ServerState, ARestartIsLeftToTheOwnersUnlessItIsLongPast) {
-    const auto restart = [&] {
-        this->server.kill9();
-        std::error_code ec;
-        EXPECT_FALSE(this->lock.try_lock_for(0s, ec));
-        this->server.start();
-    };
     this->time_to_lock();
-    restart();
+    this->server.restart(redis_server::data::lose);
+    this->proxy.on(at_command::word("SET"), fault::lose_request()); // a class of the user's may reconnect unnoticed
     EXPECT_GE(this->time_to_lock(), 2s);
     this->server.restart(redis_server::data::lose);
     ASSERT_TRUE(eventually([&] { return std::stoi(this->server.connect_admin().info("uptime_in_seconds")) > 3; }));
+    this->proxy.on(at_command::word("SET"), fault::lose_request());
     EXPECT_LT(this->time_to_lock(), 2s);
 }
 

@@ -68,7 +68,8 @@ private:
 /// Returns the lines of INFO that server_info reads, for a transport that may not be able to send INFO itself.
 inline constexpr std::string_view info_script = R"(local info, lines = redis.pcall('info'), ''
 if type(info) ~= 'string' then return lines end
-for name in ('run_id maxmemory_policy uptime_in_seconds evicted_keys used_memory maxmemory role loading'):gmatch('%S+') do
+local names = 'run_id maxmemory_policy uptime_in_seconds evicted_keys used_memory maxmemory role loading'
+for name in names:gmatch('%S+') do
 local from = info:find('\n' .. name .. ':', 1, true)
 if from then lines = lines .. info:match('^\n[^\r]*', from) end
 end
