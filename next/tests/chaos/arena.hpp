@@ -230,7 +230,7 @@ private:
             auto admin = server_at(i).connect_admin();
             for (const auto& key : admin.keys("*chaos*")) {
                 const auto left = admin.pttl(key);
-                const bool may_outlive_it = left != -1 && key.find(":distlock.") != key.npos; // side keys expire later
+                const bool may_outlive_it = left != -1 && key.contains(":distlock."); // side keys expire later
                 if (left != -2 && !may_outlive_it) {
                     log_about(i)(what::left, 0, left == -1 ? time{0} : now() + std::chrono::milliseconds{left});
                     some = true;

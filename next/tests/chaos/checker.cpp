@@ -175,7 +175,8 @@ private:
                 outages.push_back({before, at});
             }
             before = at;
-            if ((reasons[server] += change) == 0) {
+            reasons[server] += change;
+            if (reasons[server] == 0) {
                 reasons.erase(server);
             }
         }

@@ -10,6 +10,7 @@
 #include <exception>
 #include <map>
 #include <memory>
+#include <print>
 #include <set>
 #include <string>
 #include <vector>
@@ -51,12 +52,12 @@ int main(int argc, char** argv) try {
     int code = 0;
     for (std::size_t i = 0; i < runs.size(); ++i) {
         if (const auto status = runs[i]->wait(patience); status != 0) {
-            std::fprintf(stderr, "%s: %s\n", chosen[i].c_str(), status ? "failed" : "crashed or did not end in time");
+            std::println(stderr, "{}: {}", chosen[i], status ? "failed" : "crashed or did not end in time");
             code = 1;
         }
     }
     return code;
 } catch (const std::exception& error) {
-    std::fprintf(stderr, "%s\n", error.what());
+    std::println(stderr, "{}", error.what());
     return 1;
 }

@@ -63,11 +63,11 @@ plant(engine/claim_phases.hpp "const time_point before = valid_until_;"
 breach(renewal_shortens extend)
 plant(protocol/scripts.hpp "ARGV[3] and ARGV[2]" "(ARGV[3] or @ON@) and ARGV[2]")
 breach(cut_keeps_the_validity extend)
-plant(engine/claim_phases.hpp "std::min(each.held_until, until)" "@ON@ ? each.held_until : @TEXT@")
+plant(engine/claim_speech.hpp "std::min(at.held_until," "@ON@ ? at.held_until : @TEXT@")
 breach(unanswered_cut_is_forgotten extend)
 plant(engine/claim_speech.hpp "!(why && may_have_run)" "(@ON@ || @TEXT@)")
 breach(earlier_answer_counts extend)
-plant(engine/claim_phases.hpp "if (each.owes_extension) {" "if (each.owes_extension && !@ON@) {")
+plant(engine/claim_phases.hpp "each.ignore_answer(); // that" "if (!@ON@) { each.ignore_answer(); } //")
 
 # A call is believed only until the stamp that it echoes, and never beyond the last stamp that we have sent.
 breach(valid_from_the_call exclusive)

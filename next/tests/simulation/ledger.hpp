@@ -47,6 +47,9 @@ public:
     }
     /// On how many keys and masters a release has found this token.
     std::size_t freed(const std::string& token) { return freed_[token].size(); }
+    bool has_freed(const std::string& token, const site& where, const std::string& key) {
+        return freed_[token].contains({where.number, key});
+    }
     void forget_releases(const std::string& token) { freed_.erase(token); }
 
     void count_command(const site& where, const packet& sent) {

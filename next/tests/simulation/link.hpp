@@ -17,8 +17,8 @@
 
 namespace distlock::simulation {
 
-/// Keeps the contract of engine::link over the simulated network. It shares no code with the real links, so the breaches
-/// that are planted here only show that the checks would notice such a link, not that the real ones are right.
+/// Keeps the contract of engine::link over the simulated network. It shares no code with the real links, so the
+/// breaches that are planted here only show that the checks would notice such a link, not that the real ones are right.
 class link final : public engine::link {
 public:
     link(world& all, ledger& book, process& home, site& where)

@@ -12,6 +12,7 @@
 #include <deque>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -37,6 +38,7 @@ struct player : engine::claimant {
     doing state = doing::nothing;
     instant began{};
     bool has_lost = false;
+    std::set<std::size_t> left_masters; ///< that had its key when it began to release
 
 protected:
     ~player() = default;
@@ -104,8 +106,15 @@ public:
         }
     }
 
-    void leaves(const player& who) {
+    void leaves(player& who) {
         const engine::claim& lease = *who.current;
+        who.has_lost = !who.owns();
+        who.left_masters.clear();
+        for (site& each : sites_) {
+            if (each.lease_ends(each.master(), who.kind->keys.front(), lease.token()) > world_.now()) {
+                who.left_masters.insert(each.number);
+            }
+        }
         if (who.owns()) {
             const auto promised = lease.entered_at() + who.kind->min_hold * 98 / 100;
             const bool is_in_time = world_.sky == weather::calm && lease.valid_until() > who.home.now() + 100ms;
@@ -118,7 +127,7 @@ public:
         lapses_at_ = min_hold_ends > world_.now() ? std::max(lapses_at_, min_hold_ends) : lapses_at_;
     }
 
-    void released(const player& who, bool was_owner) {
+    void released(const player& who) {
         const release_outcome told = who.current->outcome();
         const std::string& token = who.current->token();
         const bool has_freed = ledger_.freed(token) >= needed(who);
@@ -127,16 +136,16 @@ public:
         }
         if (told == release_outcome::released) {
             // A quorum does not wait for its slowest masters.
-            const auto has_it = [&](site& each) {
-                return each.lease_ends(each.master(), who.kind->keys.front(), token) > world_.now();
+            const auto had_it = [&](const site& each) {
+                return who.left_masters.contains(each.number) ||
+                       ledger_.has_freed(token, each, who.kind->keys.front().lock);
             };
-            const auto slow = static_cast<std::size_t>(std::ranges::count_if(sites_, has_it));
-            require(has_freed || (sites_.size() > 1 && (was_owner || ledger_.freed(token) + slow >= needed(who))),
+            require(has_freed || (sites_.size() > 1 && std::ranges::count_if(sites_, had_it) > std::ssize(sites_) / 2),
                     "a lease that had ended is said to be released");
         } else if (told == release_outcome::unknown) {
             require(world_.sky != weather::calm, "the outcome of a release is unknown without a fault");
         } else {
-            require(!has_freed || !was_owner, "a lease that was released is said to have ended before");
+            require(!has_freed || who.has_lost, "a lease that was released is said to have ended before");
         }
     }
 

@@ -64,7 +64,7 @@ private:
         if (world_.now() > last_wait_begins) {
             return;
         }
-        if (load_.hands_over && !last_token_.empty() && random.happens(0.1)) {
+        if (load_.hands_over && !last_token_.empty() && !home.claims.contains(last_token_) && random.happens(0.1)) {
             return start({.how = engine::manner::adopt}, std::exchange(last_token_, {}));
         }
         start({.how = random.happens(0.2) ? engine::manner::once : engine::manner::in_line,
@@ -110,7 +110,7 @@ private:
             work();
         } else if (state == doing::releasing && current->is_released()) {
             world_.trace(name(), " is told: ", current->outcome());
-            referee_.released(*this, was_owner_);
+            referee_.released(*this);
             last_token_ =
                 current->outcome() == release_outcome::released && home.links.size() == 1 ? current->token() : "";
             rest();
@@ -147,7 +147,7 @@ private:
         } else {
             world_.trace(name(), " releases");
             referee_.leaves(*this);
-            was_owner_ = owns();
+
             state = doing::releasing;
             current->leave(home.now());
         }
@@ -188,7 +188,6 @@ private:
     std::uint64_t turn_ = 0;
     std::uint64_t scripts_ = 0;
     bool is_extending_ = false;
-    bool was_owner_ = false;
 };
 
 } // namespace distlock::simulation

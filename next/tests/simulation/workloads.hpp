@@ -13,8 +13,8 @@
 
 namespace distlock::simulation {
 
-/// Which locks the users of a run take, and what they do with them. In each they wait in line, for a time, or not at all,
-/// and have leases of several lengths: fixed, renewed, and renewed up to a max_hold.
+/// Which locks the users of a run take, and what they do with them. In each they wait in line, for a time, or not at
+/// all, and have leases of several lengths: fixed, renewed, and renewed up to a max_hold.
 struct workload {
     std::string_view name;
     std::size_t masters = 1;
