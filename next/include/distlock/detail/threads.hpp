@@ -52,8 +52,8 @@ public:
         shared_->has_work.notify_all();
     }
 
-    /// Jobs begin in the order of these calls. They must not throw.
-    void run(std::function<void()> job) {
+    /// Jobs begin in the order of these calls. They must not throw. Returns false, and drops the job, if no thread is to be had.
+    bool run(std::function<void()> job) {
         const std::lock_guard held{shared_->mutex};
         shared_->jobs.push_back(std::move(job));
         shared_->has_work.notify_one();
@@ -62,9 +62,14 @@ public:
                 start_thread([mine = shared_] { work(*mine); }).detach();
                 ++shared_->threads;
                 ++shared_->idle;
-            } catch (const std::system_error&) { // the job waits for a thread that we have, or for the next run()
+            } catch (const std::system_error&) {
+                if (shared_->threads == 0) {
+                    shared_->jobs.pop_back();
+                    return false;
+                }
             }
         }
+        return true;
     }
 
     /// Drops the jobs that have not begun, and waits for the others. Not from a job.

@@ -212,6 +212,9 @@ inline void claim::extend(milliseconds lease, time_point now) {
         } else if (each.awaits_answer) {
             each.asked_at = now;
         }
+        if (extension_.what == step::cut) {
+            each.held_until = std::min(each.held_until, until);
+        }
     }
     if (extension_.what == step::cut) {
         valid_until_ = until;

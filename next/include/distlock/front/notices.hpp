@@ -29,8 +29,8 @@ public:
     void post(std::function<void()> callback, detail::workers* threads) {
         const std::lock_guard held{mutex_};
         due_.push_back(std::move(callback));
-        if (threads != nullptr && due_.size() == 1 && runner_ == detail::nobody) {
-            threads->run([self = shared_from_this()] { self->deliver(); });
+        if (threads != nullptr && !is_scheduled_ && runner_ == detail::nobody) {
+            is_scheduled_ = threads->run([self = shared_from_this()] { self->deliver(); });
         }
     }
 
@@ -42,6 +42,7 @@ public:
     /// Runs them here, unless a thread is doing so already.
     void deliver() noexcept {
         std::unique_lock held{mutex_};
+        is_scheduled_ = false;
         if (runner_ != detail::nobody) {
             return;
         }
@@ -70,6 +71,7 @@ private:
     std::condition_variable is_idle_;
     std::list<std::function<void()>> due_;
     detail::thread_number runner_ = detail::nobody;
+    bool is_scheduled_ = false;
 };
 
 } // namespace distlock::front
