@@ -29,6 +29,7 @@ namespace distlock {
 /// - `address() const`: where the server is, for error messages.
 /// - `last_error() const`: the reason for the last `ec`, for error messages. No secrets.
 /// - `void drop()`: closes the stream. Without it, locks stay with a server that has become a replica.
+/// - `bool allow_eviction() const`: as in hiredis_options.
 /// - `C another() const`: one more connection to the same server. A watchdog needs it in a forked child.
 template <class C>
 concept connection =

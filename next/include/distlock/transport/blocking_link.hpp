@@ -102,7 +102,15 @@ private:
             return;
         }
         if (events_.has_thread()) {
-            return worker_.run([this, door = events_.its_door()] { work(*door); });
+            is_running_ = worker_.run([this, door = events_.its_door()] { work(*door); });
+            if (!is_running_) {
+                const engine::answer why =
+                    std::unexpected{engine::failure{errc::unreachable, "no thread can be started"}};
+                for (const auto& each : std::exchange(queue_, {})) {
+                    each.then(why, lease_clock::now());
+                }
+            }
+            return;
         }
         for (auto next = advance({}, lease_clock::now()); next; next = advance(std::move(next), lease_clock::now())) {
             held.unlock();

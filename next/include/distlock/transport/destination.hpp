@@ -57,17 +57,18 @@ public:
             found || !server_.path.empty()) {
             return take(std::move(found), never);
         }
-        is_looking_up_ = true;
-        look_ups_.run([this, door = events_.its_door(), of = endpoint{.host = server_.host, .port = server_.port}] {
-            auto found = ask_system(of, 0);
-            door->visit([&](time_point then) {
-                if (of.host == server_.host && of.port == server_.port) {
-                    // A server that refuses connections is tried for each command; the name service is not.
-                    take(std::move(found), then + milliseconds{100});
-                    std::for_each(after_look_up.begin(), after_look_up.end(), [](const auto& each) { each(); });
-                }
+        why_not_found_ = "no thread can be started to look up " + server_.host;
+        is_looking_up_ =
+            look_ups_.run([this, door = events_.its_door(), of = endpoint{.host = server_.host, .port = server_.port}] {
+                auto found = ask_system(of, 0);
+                door->visit([&](time_point then) {
+                    if (of.host == server_.host && of.port == server_.port) {
+                        // A server that refuses connections is tried for each command; the name service is not.
+                        take(std::move(found), then + milliseconds{100});
+                        std::for_each(after_look_up.begin(), after_look_up.end(), [](const auto& each) { each(); });
+                    }
+                });
             });
-        });
     }
     bool is_looking_up() const noexcept { return is_looking_up_; }
 
@@ -85,9 +86,9 @@ public:
         }
     }
 
-    /// Calls hiredis_options::credentials on another thread, and `then` under the loop's mutex.
-    void ask_for_credentials(std::function<void(const found_credentials&, time_point)> then) {
-        logins_.run([this, door = events_.its_door(), then = std::move(then), secret = server_.password] {
+    /// Calls hiredis_options::credentials on another thread, and `then` under the loop's mutex. False if there is no thread.
+    bool ask_for_credentials(std::function<void(const found_credentials&, time_point)> then) {
+        return logins_.run([this, door = events_.its_door(), then = std::move(then), secret = server_.password] {
             found_credentials found;
             try {
                 found = options.credentials();

@@ -198,17 +198,21 @@ private:
             return log_in({to_.server().user, to_.server().password}, now);
         }
         enter(phase::awaiting_credentials, now);
-        if (std::exchange(has_asked_for_credentials_, true)) {
+        if (has_asked_for_credentials_) {
             return;
         }
-        to_.ask_for_credentials([this](const destination::found_credentials& found, time_point then) {
-            has_asked_for_credentials_ = false;
-            if (phase_ == phase::awaiting_credentials && found) {
-                log_in(*found, then);
-            } else if (phase_ == phase::awaiting_credentials) {
-                stream_.close({errc::unreachable, "no credentials: " + found.error(), engine::outlook::down});
-            }
-        });
+        has_asked_for_credentials_ =
+            to_.ask_for_credentials([this](const destination::found_credentials& found, time_point then) {
+                has_asked_for_credentials_ = false;
+                if (phase_ == phase::awaiting_credentials && found) {
+                    log_in(*found, then);
+                } else if (phase_ == phase::awaiting_credentials) {
+                    stream_.close({errc::unreachable, "no credentials: " + found.error(), engine::outlook::down});
+                }
+            });
+        if (!has_asked_for_credentials_) {
+            stream_.close({errc::unreachable, "no credentials: no thread can be started"});
+        }
     }
 
     /// All in one packet. The login is over when each of its commands has been answered.
