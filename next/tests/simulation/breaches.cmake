@@ -63,7 +63,7 @@ plant(engine/claim_phases.hpp "const time_point before = valid_until_;"
 breach(renewal_shortens extend)
 plant(protocol/scripts.hpp "ARGV[3] and ARGV[2]" "(ARGV[3] or @ON@) and ARGV[2]")
 breach(cut_keeps_the_validity extend)
-plant(engine/claim_speech.hpp "std::min(at.held_until," "@ON@ ? at.held_until : @TEXT@")
+plant(engine/claim_phases.hpp "std::min(each.held_until," "@ON@ ? each.held_until : @TEXT@")
 breach(unanswered_cut_is_forgotten extend)
 plant(engine/claim_speech.hpp "!(why && may_have_run)" "(@ON@ || @TEXT@)")
 breach(earlier_answer_counts extend)
