@@ -110,7 +110,6 @@ inline question claim::while_leaving(const seat& at, time_point now) const {
 inline void claim::send(seat& at, question asking) {
     if (asking.what == step::cut) {
         asking.cap_before = std::exchange(at.cap, std::min(at.cap, asking.lease));
-        at.held_until = std::min(at.held_until, validity(asking.sent, asking.lease));
     }
     if (asking.is_attempt()) {
         at.stamp = validity(asking.sent, std::min(asking.lease, at.cap));
@@ -220,6 +219,9 @@ inline void claim::hold(seat& at, const question& asking, time_point now) {
     const bool is_extension = asking.what == step::extend || asking.what == step::cut;
     if (phase_ == phase::held && !is_extension) {
         until = std::min(until, renewals_until_);
+    }
+    if (at.owes_extension && extension_.what == step::cut) { // it has joined meanwhile, and is about to be cut too
+        until = std::min(until, validity(now, extension_.lease));
     }
     at.held_until = std::max(at.held_until, until);
     if (phase_ == phase::waiting && !at.holds(now)) {
