@@ -327,6 +327,11 @@ TEST_F(RedlockTest, AKeyOfAnotherTypeIsAnError) {
     EXPECT_TRUE(fails_with(errc::refused, "WRONGTYPE", [&] { redlock{mine, "k"}.lock(); }));
 }
 
+TEST_F(RedlockTest, OneServerUnderSeveralNamesIsNoMajority) {
+    quorum<hiredis_connection> fake{std::vector{servers[0].url_unix(), servers[0].url_tcp()}};
+    EXPECT_TRUE(fails_with(errc::invalid_argument, "same", [&] { return redlock{fake, "k"}.try_lock_for(patience); }));
+}
+
 TEST_F(RedlockTest, ANamedTtlIsRenewedByAWatchdogOverTheQuorum) {
     watchdog dog{mine};
     redlock lock{mine, "k", {.ttl = 3s, .watchdog = &dog}};

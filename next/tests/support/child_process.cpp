@@ -17,8 +17,9 @@
 #include <utility>
 
 #if __has_feature(thread_sanitizer)
-// Allows children to start threads, although other threads were running at the fork.
-extern "C" const char* __tsan_default_options() { return "die_after_fork=0"; } // NOLINT(bugprone-reserved-identifier)
+// Allows children to start threads, although other threads were running at the fork; and to end at once.
+// NOLINTNEXTLINE(bugprone-reserved-identifier)
+extern "C" const char* __tsan_default_options() { return "die_after_fork=0:atexit_sleep_ms=0"; }
 #endif
 
 namespace distlock::test {
