@@ -10,7 +10,12 @@
 #   breaches.cmake              mistakes that the simulation has to find
 find_package(Lua51 REQUIRED)
 
-set(DISTLOCK_SIMULATION_RUNS 60 CACHE STRING "How many seeds of each workload the tests run")
+# Sanitizers make it twenty times slower. Five seeds have each kind of weather.
+set(runs 60)
+if(DISTLOCK_SANITIZE)
+    set(runs 5)
+endif()
+set(DISTLOCK_SIMULATION_RUNS ${runs} CACHE STRING "How many seeds of each workload the tests run")
 
 add_library(distlock_simulated_redis STATIC redis/database.cpp redis/scripting.cpp)
 target_include_directories(distlock_simulated_redis PUBLIC ${PROJECT_SOURCE_DIR}/tests)
@@ -39,11 +44,13 @@ target_compile_options(simulation PRIVATE -O1 -include ${CMAKE_CURRENT_SOURCE_DI
 add_test(NAME simulation COMMAND simulation --runs ${DISTLOCK_SIMULATION_RUNS})
 
 # A search ends at the first seed that shows the breach.
-include(breaches.cmake)
-foreach(name IN LISTS breaches)
-    add_test(NAME simulation.finds.${name}
-             COMMAND simulation --breach ${name} --workload ${workload_of_${name}} --runs 3000)
-endforeach()
+if(NOT DISTLOCK_SANITIZE)
+    include(breaches.cmake)
+    foreach(name IN LISTS breaches)
+        add_test(NAME simulation.finds.${name}
+                 COMMAND simulation --breach ${name} --workload ${workload_of_${name}} --runs 3000)
+    endforeach()
+endif()
 
 get_directory_property(tests TESTS)
 set_tests_properties(${tests} PROPERTIES LABELS simulation TIMEOUT 1800)
