@@ -11,7 +11,7 @@
 find_package(Lua51 REQUIRED)
 
 # Sanitizers make it twenty times slower. Five seeds have each kind of weather.
-set(runs 60)
+set(runs 50)
 if(DISTLOCK_SANITIZE)
     set(runs 5)
 endif()

@@ -68,6 +68,7 @@ breach(unanswered_cut_is_forgotten extend)
 plant(engine/claim_speech.hpp "!(why && may_have_run)" "(@ON@ || @TEXT@)")
 breach(earlier_answer_counts extend)
 plant(engine/claim_phases.hpp "each.ignore_answer(); // that" "if (!@ON@) { each.ignore_answer(); } //")
+plant(engine/claim_speech.hpp "at.owes_extension && extension_.what" "!@ON@ && @TEXT@")
 
 # A call is believed only until the stamp that it echoes, and never beyond the last stamp that we have sent.
 breach(valid_from_the_call exclusive)
