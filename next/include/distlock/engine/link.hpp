@@ -100,6 +100,8 @@ public:
     virtual time_point owners_only_until(std::string_view key) const = 0;
     /// The last sign of life: a connection was accepted, or octets came.
     virtual time_point heard_at(std::string_view key) const = 0;
+    /// Since when it has been the server's turn to speak. `now` if this process is the one that is late.
+    virtual time_point silent_since(std::string_view key, time_point /*now*/) const { return heard_at(key); }
     /// Equal for two links that are known to lead to the same data; empty if that is not known.
     virtual std::string_view identity() const { return {}; }
     /// For messages. May be empty.

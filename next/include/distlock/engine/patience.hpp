@@ -42,11 +42,12 @@ inline time_point deadline_ends_wait(const tally& all, const request& asked, tim
     if (now < asked.deadline || is_busy(all, now)) {
         return asked.deadline;
     }
-    return all.first_for_too_many([](const seat& one) {
+    return all.first_for_too_many([now](const seat& one) {
         if (one.asked_at == never || one.is_down) {
             return one.asked_at;
         }
-        return (one.problem ? one.asked_at : std::max(one.asked_at, one.server->heard_at(one.names->lock))) + grace;
+        return (one.problem ? one.asked_at : std::max(one.asked_at, one.server->silent_since(one.names->lock, now))) +
+               grace;
     });
 }
 

@@ -359,7 +359,7 @@ private:
 template <connection Conn>
 engine::blueprint blueprint_over(std::shared_ptr<Conn> conn, bool has_thread) {
     std::string address;
-    adapter_options options;
+    adapter_options options; // NOLINT(misc-const-correctness): some transports set it
     if constexpr (requires { std::string{conn->address()}; }) {
         address = conn->address();
     }

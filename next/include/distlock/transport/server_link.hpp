@@ -52,6 +52,9 @@ public:
     time_point heard_at(std::string_view /*key*/) const override {
         return std::max(commands_.heard_at(), replicated_.heard_at());
     }
+    time_point silent_since(std::string_view /*key*/, time_point now) const override {
+        return std::max(commands_.silent_since(now), replicated_.heard_at());
+    }
     std::string_view identity() const override { return identity_; }
     std::string address() const override { return to_.server().address(); }
 

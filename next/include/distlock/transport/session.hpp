@@ -104,6 +104,10 @@ public:
     /// What the server said at this socket's login.
     const server_info& info() const noexcept { return info_; }
     time_point heard_at() const noexcept { return stream_.heard_at(); }
+    time_point silent_since(time_point now) const {
+        const bool is_our_turn = phase_ <= phase::looking_up ? deadline() <= now : waits_for_us();
+        return is_our_turn ? now : std::max(progress_at_, heard_at());
+    }
     /// When the server last carried out a command that came by send().
     std::optional<time_point> served_at() const noexcept { return served_at_; }
 
@@ -161,13 +165,15 @@ private:
         } else if (phase_ == phase::awaiting_credentials) { // a new socket would not make them come sooner
             enter(phase_, now);
             fail_waiting({errc::unreachable, "no credentials: the function has not returned yet"}, now);
-        } else if (stream_.waits_for_us(pipeline_->empty() ? 0 : pipeline_->oldest().begin)) {
+        } else if (waits_for_us()) {
             ring_by(now + milliseconds{1}); // this process has been starved or stopped
         } else {
             factor_.ran_out();
             stream_.close({errc::unreachable, complaint_about_silence()}, true);
         }
     }
+
+    bool waits_for_us() const { return stream_.waits_for_us(pipeline_->empty() ? 0 : pipeline_->oldest().begin); }
 
     std::string complaint_about_silence() const {
         if (phase_ != phase::connecting) {
