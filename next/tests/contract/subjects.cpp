@@ -203,9 +203,9 @@ private:
 };
 
 template <auto Make, class Over>
-subject subject_of(std::string name) {
+subject subject_of(const char* name) {
     using lock = lock_of<Make, Over>;
-    return {.name = std::move(name),
+    return {.name = name,
             .start = []() -> std::unique_ptr<site> { return std::make_unique<site_of<Make, Over>>(); },
             .is_wrapper = wrapper<lock>,
             .is_recursive = requires(lock& it) { it.depth(); }};

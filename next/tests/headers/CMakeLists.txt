@@ -8,7 +8,7 @@ add_test(NAME headers.layering
          COMMAND ${CMAKE_COMMAND} -D INCLUDE=${include} -P ${CMAKE_CURRENT_SOURCE_DIR}/layering.cmake)
 set_tests_properties(headers.layering PROPERTIES LABELS headers TIMEOUT 60)
 
-# Only the syntax is checked, which takes half the time of a compilation.
+# Only the syntax is checked. PROCESSORS makes up for ctest running four tests on each processor.
 file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${include}/distlock ${include}/distlock/*.hpp)
 set(others ${hiredis_INCLUDE_DIR} ${OPENSSL_INCLUDE_DIR} ${PROJECT_SOURCE_DIR}/tests/support/redis_plus_plus)
 list(TRANSFORM others PREPEND -idirafter)
@@ -16,5 +16,5 @@ foreach(header IN LISTS headers)
     add_test(NAME headers.${header} COMMAND_EXPAND_LISTS
              COMMAND ${CMAKE_CXX_COMPILER} -std=c++23 -fsyntax-only ${distlock_warnings} -I${include} ${others}
                      -include distlock/${header} -x c++ /dev/null)
-    set_tests_properties(headers.${header} PROPERTIES LABELS "headers;slow" TIMEOUT 300 RESOURCE_LOCK compiler)
+    set_tests_properties(headers.${header} PROPERTIES LABELS "headers;slow" TIMEOUT 300 PROCESSORS 4)
 endforeach()
