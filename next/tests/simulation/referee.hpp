@@ -145,7 +145,7 @@ public:
         } else if (told == release_outcome::unknown) {
             require(world_.sky != weather::calm, "the outcome of a release is unknown without a fault");
         } else {
-            // A quorum's lease can run out while its release is under way, whatever a master does that has never answered.
+            // A quorum's lease can run out during its release, whatever a master does that has never answered.
             const bool has_run_out = sites_.size() > 1 && who.current->valid_until() <= who.home.now();
             require(!has_freed || who.has_lost || has_run_out,
                     "a lease that was released is said to have ended before");
