@@ -7,6 +7,7 @@
 #include "distlock/front/inspection.hpp"
 #include "distlock/front/result.hpp"
 #include "distlock/lock_info.hpp"
+#include "distlock/transport/blocking_link.hpp"
 
 #include <optional>
 #include <string>

@@ -26,7 +26,7 @@ public:
 
     /// Leads to the same server as `like`, with the same options, but over sockets of its own.
     explicit pool(const Conn& like)
-        : Conn{like.home()->plan} {}
+        : Conn{like.plan()} {}
 
     /// Another pool, with sockets of its own.
     pool another() const { return pool{static_cast<const Conn&>(*this)}; }

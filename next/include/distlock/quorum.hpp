@@ -4,7 +4,7 @@
 #include "distlock/connection.hpp"
 #include "distlock/engine/client.hpp"
 #include "distlock/error.hpp"
-#include "distlock/front/connection_base.hpp"
+#include "distlock/front/connection_definition.hpp"
 #include "distlock/transport/blocking_link.hpp"
 
 #include <algorithm>

@@ -3,7 +3,7 @@
 
 #include "distlock/connection.hpp"
 #include "distlock/detail/two_literals.hpp"
-#include "distlock/front/basic_lock.hpp"
+#include "distlock/front/basic_lock_definition.hpp"
 #include "distlock/front/lockable.hpp"
 #include "distlock/lock_options.hpp"
 

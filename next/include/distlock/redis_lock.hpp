@@ -6,6 +6,9 @@
 #include "distlock/front/basic_lock.hpp"
 #include "distlock/lock_options.hpp"
 #include "distlock/retry.hpp"
+#ifndef DISTLOCK_COMPILED
+#include "distlock/front/basic_lock_definition.hpp"
+#endif
 
 #include <array>
 #include <utility>

@@ -5,7 +5,7 @@
 
 #include "distlock/connection.hpp"
 #include "distlock/error.hpp"
-#include "distlock/front/connection_base.hpp"
+#include "distlock/front/connection_definition.hpp"
 #include "distlock/reply.hpp"
 #include "distlock/transport/blocking_link.hpp"
 

@@ -1,8 +1,7 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-#include "distlock/clock.hpp"
-#include "distlock/engine/client.hpp"
+#include "distlock/engine/blueprint.hpp"
 
 #include <chrono>
 #include <memory>
@@ -23,9 +22,7 @@ public:
 
     /// Waits until all releases are through, and returns false if `timeout` ends first. unlock() does not wait for the
     /// server, so call this before a program ends without destroying the connection.
-    bool flush(std::chrono::milliseconds timeout) const {
-        return home_->here().wait_for_releases(detail::after(lease_clock::now(), std::max(timeout, timeout.zero())));
-    }
+    bool flush(std::chrono::milliseconds timeout) const { return engine::wait_for_releases(*home_, timeout); }
 
     /// For the library's own use.
     /// @{

@@ -50,7 +50,7 @@ private:
                 return conn.home();
             }
         }
-        return std::make_shared<const engine::home>(transport::blueprint_over(kept, true));
+        return engine::make_home(transport::blueprint_over(kept, true));
     }
     static std::shared_ptr<const engine::home> with_own(const std::shared_ptr<Conn>& conn) {
         return with_thread(*conn, conn);

@@ -2,8 +2,10 @@
 #pragma once
 
 #include "distlock/clock.hpp"
+#include "distlock/detail/definition.hpp"
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/threads.hpp"
+#include "distlock/engine/blueprint.hpp"
 #include "distlock/engine/link.hpp"
 #include "distlock/engine/loop.hpp"
 #include "distlock/engine/registry.hpp"
@@ -20,19 +22,6 @@
 #include <vector>
 
 namespace distlock::engine {
-
-/// Makes a link, without I/O. It is called once in each process that uses the connection.
-using link_maker = std::function<std::unique_ptr<link>(loop&, link::listener&)>;
-
-/// What a connection object is made of. It never changes, so a forked child can read it.
-struct blueprint {
-    std::vector<link_maker> links; ///< several for a quorum
-    std::string address;           ///< for messages
-    bool has_thread = true;
-    bool can_wait_for_replicas = false;
-    bool is_quorum = false;
-    milliseconds patience{0}; ///< see quorum_options
-};
 
 /// A connection object at work in one process: a loop, its links and their claims.
 class client final : public registry {
@@ -118,5 +107,13 @@ public:
 private:
     detail::per_process<client> client_;
 };
+
+DISTLOCK_DEFINITION std::shared_ptr<const home> make_home(blueprint plan) {
+    return std::make_shared<const home>(std::move(plan));
+}
+DISTLOCK_DEFINITION const blueprint& plan_of(const home& which) noexcept { return which.plan; }
+DISTLOCK_DEFINITION bool wait_for_releases(const home& which, milliseconds timeout) {
+    return which.here().wait_for_releases(detail::after(lease_clock::now(), std::max(timeout, milliseconds{0})));
+}
 
 } // namespace distlock::engine

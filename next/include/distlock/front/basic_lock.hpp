@@ -1,19 +1,17 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-#include "distlock/detail/fork.hpp"
 #include "distlock/detail/two_literals.hpp"
 #include "distlock/front/arguments.hpp"
 #include "distlock/front/home_of.hpp"
 #include "distlock/front/lockable.hpp"
-#include "distlock/front/owner.hpp"
-#include "distlock/front/settings.hpp"
 #include "distlock/lock_options.hpp"
 #include "distlock/outcome.hpp"
 #include "distlock/reply.hpp"
 
 #include <cstdint>
 #include <memory>
+#include <span>
 #include <stop_token>
 #include <string>
 #include <string_view>
@@ -42,38 +40,30 @@ public:
 
     /// Releases the lock, if it is held. It does not wait for the answer if the connection has a thread, which repeats
     /// the release until it is through.
-    void unlock() noexcept {
-        lock_order::of_this_thread().note_unlock();
-        if (owner* const mine = if_used()) {
-            mine->unlock();
-        }
-    }
+    void unlock() noexcept;
 
     /// As unlock(), but waits for the answer: was the lock still ours? Without an answer it returns `unknown`, sets `ec`,
     /// and may be called again. Fails with errc::not_held if there is nothing to release, or with errc::refused.
     /// @{
     release_outcome release() {
-        const auto got = release_lock();
+        const auto got = release_lease();
         const bool is_silence = !got && !got.error().thrown && got.error().code != errc::not_held &&
                                 got.error().code != errc::refused && got.error().code != errc::invalid_argument;
         return is_silence ? release_outcome::unknown : or_throw("release", got);
     }
-    release_outcome release(std::error_code& ec) { return or_set(ec, release_lock(), release_outcome::unknown); }
+    release_outcome release(std::error_code& ec) { return or_set(ec, release_lease(), release_outcome::unknown); }
     /// @}
 
     /// The outcome of the last release, or `unknown` before the first. After unlock() it waits for the answer.
-    release_outcome last_release() const noexcept {
-        owner* const mine = if_used();
-        return mine != nullptr ? mine->last_release() : release_outcome::unknown;
-    }
+    release_outcome last_release() const noexcept;
 
     /// Makes the lease last for `ttl` from now, by default the lock's own, even if that shortens it. Returns false if the
     /// lease is lost or the lock is not held. After an error the lock is still ours.
     /// @{
-    bool extend() { return extend(own_ttl()); }
-    bool extend(std::error_code& ec) { return extend(own_ttl(), ec); }
-    bool extend(milliseconds ttl) { return or_throw("extend", with_owner<bool>(&owner::extend, ttl)); }
-    bool extend(milliseconds ttl, std::error_code& ec) { return or_set(ec, with_owner<bool>(&owner::extend, ttl)); }
+    bool extend() { return extend(its().ttl); }
+    bool extend(std::error_code& ec) { return extend(its().ttl, ec); }
+    bool extend(milliseconds ttl) { return or_throw("extend", extend_lease(ttl)); }
+    bool extend(milliseconds ttl, std::error_code& ec) { return or_set(ec, extend_lease(ttl)); }
     /// @}
 
     /// True while the lease is granted, not released, and valid by our clock. No I/O. Ask this and not the guard, which
@@ -94,7 +84,7 @@ public:
 
     /// A token that is stopped when the lease is lost. Get a new one after each lock(). Its callbacks run on a thread of
     /// the library, or inside a call on this lock.
-    std::stop_token stop_token() const { return state_ ? state_->here().stop_token() : std::stop_token{}; }
+    std::stop_token stop_token() const;
 
     /// Why the last lease was lost, or `none`.
     loss_reason lost() const noexcept { return facts_of_lease().lost; }
@@ -114,11 +104,11 @@ public:
     /// @{
     reply eval_if_held(std::string_view script, const std::vector<std::string_view>& keys = {},
                        const std::vector<std::string_view>& args = {}) {
-        return or_throw("eval_if_held", with_owner<reply>(&owner::eval_if_held, script, keys, args));
+        return or_throw("eval_if_held", run_script(script, keys, args));
     }
     reply eval_if_held(std::string_view script, const std::vector<std::string_view>& keys,
                        const std::vector<std::string_view>& args, std::error_code& ec) {
-        return or_set(ec, with_owner<reply>(&owner::eval_if_held, script, keys, args));
+        return or_set(ec, run_script(script, keys, args));
     }
     /// @}
     /// `{{"a", "b"}}` is not two strings.
@@ -136,8 +126,8 @@ public:
     /// Fails with errc::unknown_outcome, and keeps the lease, after an eval_if_held() or a shortening extend() that has had
     /// no answer: it could still hit the next owner.
     /// @{
-    [[nodiscard]] std::string detach() { return or_throw("detach", with_owner<std::string>(&owner::detach)); }
-    std::string detach(std::error_code& ec) { return or_set(ec, with_owner<std::string>(&owner::detach)); }
+    [[nodiscard]] std::string detach() { return or_throw("detach", detach_lease()); }
+    std::string detach(std::error_code& ec) { return or_set(ec, detach_lease()); }
     /// @}
 
     /// Takes over a lease that detach() has given up, in any process, with its fencing number. This lock's ttl, min_hold
@@ -152,64 +142,52 @@ public:
     std::string_view token() const noexcept { return facts_of_lease().token; }
 
     /// The text for the last error: key, server and reason.
-    std::string last_error() const {
-        owner* const mine = if_used();
-        return mine != nullptr ? mine->last_error() : std::string{};
-    }
+    std::string last_error() const;
 
-    std::string_view key() const noexcept override { return state_ ? state_->lock.key() : std::string_view{}; }
+    std::string_view key() const noexcept override { return its().key; }
     /// As in lock_options.
     /// @{
-    milliseconds min_hold() const noexcept { return state_ ? state_->lock.usual->min_hold : milliseconds{0}; }
-    bool fenced() const noexcept { return state_ && state_->lock.usual->is_fenced; }
+    milliseconds min_hold() const noexcept { return its().min_hold; }
+    bool fenced() const noexcept { return its().is_fenced; }
     /// @}
 
 protected:
     template <connection Conn>
     basic_lock(Conn& conn, recipe kind, const lock_options& options)
-        : state_{new state{settings{home_of(conn), std::addressof(conn), std::move(kind), options}}} {}
+        : state_{make_state(home_of(conn), std::addressof(conn), std::move(kind), options)} {}
 
 private:
     friend inside;
 
-    struct state {
-        settings lock;
-        detail::per_process<owner> owners{};
+    result<bool> acquire_lock(const wish& wanted) override { return acquire_lease(wanted); }
 
-        owner& here() const { return owners.get(lock); }
+    // basic_lock_definition.hpp
+    struct state;
+    struct state_deleter {
+        void operator()(state* made) const noexcept;
     };
+    /// What never changes.
+    struct constants {
+        std::string_view key{};
+        milliseconds ttl{0};
+        milliseconds min_hold{0};
+        bool is_fenced = false;
+    };
+    static state* make_state(const std::shared_ptr<const engine::home>& home, const void* conn, recipe kind,
+                             const lock_options& options);
+    constants its() const noexcept;
+    lease_facts facts_of_lease() const noexcept;
+    result<bool> acquire_lease(const wish& wanted);
+    result<bool> adopt_lease(const std::string& token);
+    result<bool> extend_lease(milliseconds ttl);
+    result<std::string> detach_lease();
+    result<reply> run_script(std::string_view script, std::span<const std::string_view> keys,
+                             std::span<const std::string_view> args);
+    result<release_outcome> release_lease();
+    void take_lease_over();
+    void close() noexcept;
 
-    owner* if_used() const noexcept { return state_ ? state_->owners.find() : nullptr; }
-    lease_facts facts_of_lease() const noexcept {
-        owner* const mine = if_used();
-        return mine != nullptr ? mine->facts() : lease_facts{};
-    }
-    milliseconds own_ttl() const noexcept { return state_ ? state_->lock.usual->ttl : usual_ttl; }
-    void close() noexcept {
-        if (owner* const mine = if_used()) {
-
-            mine->close();
-        }
-    }
-
-    template <class T, class Operation, class... Arguments>
-    result<T> with_owner(Operation operation, const Arguments&... arguments) {
-        if (!state_) {
-            return fail(errc::invalid_argument, {}, {}, "this lock object has been moved from");
-        }
-        return (state_->here().*operation)(arguments...);
-    }
-
-    result<bool> acquire_lock(const wish& wanted) override { return with_owner<bool>(&owner::acquire, wanted); }
-    result<bool> adopt_lease(const std::string& token) { return with_owner<bool>(&owner::adopt, token); }
-    result<release_outcome> release_lock() {
-        lock_order::of_this_thread().note_unlock();
-        return with_owner<release_outcome>(&owner::release);
-    }
-
-    void take_lease_over() { state_->here().take_lease_over(); }
-
-    std::unique_ptr<state> state_;
+    std::unique_ptr<state, state_deleter> state_;
 };
 
 } // namespace distlock::front

@@ -2,8 +2,8 @@
 #pragma once
 
 #include "distlock/connection.hpp"
-#include "distlock/engine/client.hpp"
-#include "distlock/transport/blocking_link.hpp"
+#include "distlock/engine/blueprint.hpp"
+#include "distlock/transport/blocking_transport.hpp"
 
 #include <concepts>
 #include <memory>
@@ -26,7 +26,7 @@ std::shared_ptr<const engine::home> home_of(Conn& conn) {
     if constexpr (has_home<Conn>) {
         return conn.home();
     } else {
-        return std::make_shared<const engine::home>(transport::blueprint_over(conn, false));
+        return engine::make_home(transport::blueprint_over(conn, false));
     }
 }
 

@@ -2,7 +2,6 @@
 #pragma once
 
 #include "distlock/endpoint.hpp"
-#include "distlock/transport/hiredis_reader.hpp"
 #include "distlock/transport/tls.hpp"
 
 #include <chrono>
@@ -34,7 +33,7 @@ struct hiredis_options {
     std::size_t connections = 128;
     /// The maximum size of a reply, in octets; 64 KiB by default. A larger one fails with errc::protocol and closes the
     /// socket, so the other commands that are under way fail with errc::unknown_outcome.
-    std::size_t largest_reply = transport::usual_largest_reply;
+    std::size_t largest_reply = 65536;
     /// For instance distlock::openssl{} (openssl.hpp). If it is set, nothing is sent without TLS, whatever the URL.
     std::shared_ptr<const transport::tls_provider> tls{};
     /// Takes locks even on a server that is evicting keys. It may evict a lock's key too, and let a second owner in.
