@@ -5,8 +5,6 @@
 # whose name starts with it, has the label "slow" too. So has a suite whose name ends with "Alone": it overloads the
 # machine, and no other test runs beside it.
 
-add_subdirectory(support)
-
 # distlock_shards(<target> <name> <labels> <count> <gtest filter>): GoogleTest splits the tests among so many processes.
 # They share nothing, and mostly wait, so ctest can run many more of them than there are processors.
 function(distlock_shards target name labels count filter)

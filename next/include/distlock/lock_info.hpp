@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/detail/needs_cxx23.hpp"
+
 #include <chrono>
 #include <optional>
 #include <string>

@@ -57,4 +57,8 @@ private:
     }
 };
 
+/// Gives a readable compile error if, for example, a URL is passed instead of a connection.
+template <front::not_a_connection Other>
+watchdog(Other&&) -> watchdog<const front::no_connection>;
+
 } // namespace distlock

@@ -9,6 +9,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <iterator>
 #include <memory>
 #include <span>
 #include <string>
@@ -34,6 +35,10 @@ public:
     }
     key_argument(const char* octets, std::size_t size)
         : view_{octets, size} {}
+
+    template <std::input_iterator Iterator>
+    key_argument(Iterator first, Iterator last)
+        : own_{first, last} {}
 
     std::string_view text() const noexcept { return own_.empty() ? view_ : own_; }
 
