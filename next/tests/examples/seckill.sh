@@ -61,6 +61,7 @@ no_lock)
     [[ $out != *'Proven for'* ]] || fail 'proven all the same'
     ;;
 flags)
+    start_server_at_port # so that a wrong URL which is accepted leads to nobody else's server
     while read -r flags; do
         read -ra words <<<"$flags"
         run "$seckill" "${words[@]}"
@@ -68,7 +69,7 @@ flags)
         expect "output of $flags" "$out" ''
         expect_part "message about $flags" "$err" "${words[0]}"
         [[ $err != *secret* ]] || fail "a password is shown: $err"
-    done <<'FLAGS'
+    done <<FLAGS
 --buyers 0
 --buyers 10001
 --buyers many
@@ -77,7 +78,7 @@ flags)
 --requests -1
 --requests 1e6
 --stock -1
---deadline 5
+--deadline 5days
 --deadline 0s
 --deadline -5s
 --deadline 5h
@@ -87,9 +88,9 @@ flags)
 --setting 0
 --setting 9
 --setting two
---url http://127.0.0.1
---url rediss://127.0.0.1
---url redis://:secret@127.0.0.1:99999
+--url http://127.0.0.1:$port
+--url rediss://127.0.0.1:$port
+--url redis://:secret@127.0.0.1:${port}x
 --unknown
 stray
 FLAGS

@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: MIT
+#pragma once
+
+/// The exit codes that are not the command's own: those of flock(1) and timeout(1).
+namespace with_lock::exit_code {
+
+inline constexpr int lock_lost = 124;
+inline constexpr int trouble = 125; ///< with_lock itself has failed
+inline constexpr int cannot_run = 126;
+inline constexpr int not_found = 127;
+inline constexpr int signalled = 128; ///< plus the signal's number
+
+inline constexpr int held = 0; ///< for --inspect
+inline constexpr int free = 1; ///< for --inspect
+
+} // namespace with_lock::exit_code
