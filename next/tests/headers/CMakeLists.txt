@@ -10,11 +10,16 @@ set_tests_properties(headers.layering PROPERTIES LABELS headers TIMEOUT 60)
 
 # Only the syntax is checked. PROCESSORS makes up for ctest running four tests on each processor.
 file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${include}/distlock ${include}/distlock/*.hpp)
+list(FILTER headers EXCLUDE REGEX "^asio/") # Asio takes seconds each time, and asio.hpp includes them all
+if(NOT distlock_has_asio)
+    list(REMOVE_ITEM headers asio.hpp)
+endif()
+set(for_asio $<LIST:TRANSFORM,$<TARGET_PROPERTY:distlock_asio,INTERFACE_COMPILE_DEFINITIONS>,PREPEND,-D>)
 set(others ${hiredis_INCLUDE_DIR} ${OPENSSL_INCLUDE_DIR} ${PROJECT_SOURCE_DIR}/tests/support/redis_plus_plus)
 list(TRANSFORM others PREPEND -idirafter)
 foreach(header IN LISTS headers)
     add_test(NAME headers.${header} COMMAND_EXPAND_LISTS
              COMMAND ${CMAKE_CXX_COMPILER} -std=c++23 -fsyntax-only ${distlock_warnings} -I${include} ${others}
-                     -include distlock/${header} -x c++ /dev/null)
+                     ${for_asio} -include distlock/${header} -x c++ /dev/null)
     set_tests_properties(headers.${header} PROPERTIES LABELS "headers;slow" TIMEOUT 300 PROCESSORS 4)
 endforeach()

@@ -4,7 +4,7 @@
 cmake_minimum_required(VERSION 4.4)
 
 # From the bottom up. Outside the folders, the vocabulary is on the level of detail/, and all other headers are public.
-set(layers detail protocol engine transport front public)
+set(layers detail protocol engine transport front public asio)
 set(vocabulary clock connection endpoint error lock_info lock_options observer outcome reply retry)
 
 function(layer_of header result)
@@ -14,6 +14,8 @@ function(layer_of header result)
         set(layer detail)
     elseif(header STREQUAL "renewer.hpp") # users name it, and the fronts need its inside
         set(layer front)
+    elseif(header STREQUAL "asio.hpp")
+        set(layer asio)
     elseif(NOT layer)
         set(layer public)
     endif()
