@@ -1,16 +1,17 @@
 # SPDX-License-Identifier: MIT
 #
-# Each header compiles alone and without a warning, and includes point down.
+# Each public header compiles alone and without a warning, and includes point down.
 
 set(include ${PROJECT_SOURCE_DIR}/include)
 
 add_test(NAME headers.layering
          COMMAND ${CMAKE_COMMAND} -D INCLUDE=${include} -P ${CMAKE_CURRENT_SOURCE_DIR}/layering.cmake)
-set_tests_properties(headers.layering PROPERTIES LABELS headers TIMEOUT 60)
+add_test(NAME headers.licence_lines
+         COMMAND ${CMAKE_COMMAND} -D ROOT=${PROJECT_SOURCE_DIR} -P ${CMAKE_CURRENT_SOURCE_DIR}/licence_lines.cmake)
+set_tests_properties(headers.layering headers.licence_lines PROPERTIES LABELS headers TIMEOUT 60)
 
 # Only the syntax is checked. PROCESSORS makes up for ctest running four tests on each processor.
-file(GLOB_RECURSE headers CONFIGURE_DEPENDS RELATIVE ${include}/distlock ${include}/distlock/*.hpp)
-list(FILTER headers EXCLUDE REGEX "^asio/") # Asio takes seconds each time, and asio.hpp includes them all
+file(GLOB headers CONFIGURE_DEPENDS RELATIVE ${include}/distlock ${include}/distlock/*.hpp)
 if(NOT distlock_has_asio)
     list(REMOVE_ITEM headers asio.hpp)
 endif()
