@@ -25,10 +25,10 @@ int main(int argc, char** argv) try {
     sigaddset(&ends, SIGTERM);
     sigaddset(&ends, SIGINT);
     pthread_sigmask(SIG_BLOCK, &ends, nullptr); // in every thread, so that sigwait() gets them
-    std::stop_source stop;
-    std::thread{[=, which = 0]() mutable {
+    const std::stop_source stop;
+    std::thread{[ends, source = stop, which = 0]() mutable {
         sigwait(&ends, &which);
-        stop.request_stop();
+        source.request_stop();
     }}.detach();
 
     distlock::pool redis{argc > 1 ? argv[1] : "redis://127.0.0.1:6379"};

@@ -162,7 +162,8 @@ command_line parse(int argc, char** argv) {
     }
 
     // Newer versions of CLI11 read [[aabb]] as [ab] (Option::_add_result), so two builds would lock different keys.
-    char** const escaped = std::find_if(argv + 1, dashes, [](std::string_view each) { return each.starts_with("[["); });
+    char* const* const escaped =
+        std::find_if(argv + 1, dashes, [](std::string_view each) { return each.starts_with("[["); });
     if (escaped != dashes && std::find(argv, dashes, chosen.key) == dashes) {
         chosen.key = *escaped;
     }

@@ -47,7 +47,8 @@ namespace distlock {
 /// Each mutex has a copy, so it may outlive its server.
 struct distlock_server {
     std::shared_ptr<hiredis_connection> redis;
-    std::shared_ptr<detail::per_process<std::stop_source>> waits;
+    std::shared_ptr<detail::per_process<std::stop_source>> waits =
+        std::make_shared<detail::per_process<std::stop_source>>();
 };
 
 struct distlock_mutex final : private observer {
@@ -207,10 +208,8 @@ auto quietly(Work work) noexcept {
 } // namespace
 
 distlock_server* distlock_open(const char* url, distlock_failure* why) noexcept {
-    return guarded(*why, [url] {
-        return new distlock_server{std::make_shared<hiredis_connection>(url),
-                                   std::make_shared<detail::per_process<std::stop_source>>()};
-    });
+    return guarded(
+        *why, [url] { return std::make_unique<distlock_server>(std::make_shared<hiredis_connection>(url)).release(); });
 }
 void distlock_close(distlock_server* server) noexcept {
     quietly([server] { delete server; });
@@ -226,7 +225,7 @@ distlock_mutex* distlock_make(const distlock_server* server, const char* key, st
             throw std::system_error{errc::invalid_argument,
                                     "mutex " + detail::in_quotes({key, size}) + ": its server is constructed later"};
         }
-        return new distlock_mutex{*server, {key, size}, *how};
+        return std::make_unique<distlock_mutex>(*server, std::string{key, size}, *how).release();
     });
 }
 void distlock_free(distlock_mutex* mutex) noexcept {

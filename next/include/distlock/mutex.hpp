@@ -74,6 +74,7 @@ public:
     /// `redis+sentinel://host:port,host:port/master`, `redis+cluster://host:port,host:port`, and `rediss` for TLS.
     /// No I/O. Throws errc::invalid_argument for a malformed one.
     explicit server(const std::string& url) {
+        // NOLINTNEXTLINE(readability-container-contains): this is C++11
         if (url.find('\0') != std::string::npos) { // the rest would be dropped, and it may name the database
             throw std::system_error{errc::invalid_argument, "connection URL: write a zero octet as %00"};
         }

@@ -619,10 +619,13 @@ undo)
     cli client pause 100000 write >"$folder/pause"
     start -n --min-hold 1h job -- touch "$folder/ran"
     eventually has_asked
+    find_second
     kill -TERM "$pid"
+    has_heard() { ! grep -qs '^State:.[^Z]' "/proc/$second/status"; } # the second process ends at the signal
+    eventually has_heard
     cli client unpause >"$folder/pause"
     ends 'a try that got TERM' 143
-    [[ ! -e $folder/ran ]] || exit 0 # on a busy machine the grant can overtake the signal
+    [[ ! -e $folder/ran ]] || fail 'it has run after the signal'
     expect 'message and key' "$(<"$folder/err")$(cli exists job)" 0
     ;;
 insisting)

@@ -21,6 +21,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+// NOLINTBEGIN(modernize-*, readability-container-contains): this is C++11
 namespace {
 
 using std::chrono::milliseconds;
@@ -73,7 +74,7 @@ void expect_failure(int line, Code code, const std::vector<std::string>& words, 
         const std::string text = error.what();
         expect(error.code() == code, text.c_str(), line);
         for (const auto& word : words) {
-            expect(text.find(word) != std::string::npos, ("no \"" + word + "\" in " + text).c_str(), line);
+            expect(text.find(word) != std::string::npos, (word + " is missing: ").append(text).c_str(), line);
         }
         expect(text.find(error.code().message()) == text.rfind(error.code().message()), text.c_str(), line);
     }
@@ -256,7 +257,7 @@ int in_a_child(Work work) {
 
 void a_loss_can_end_the_mutex(const std::string& url) {
     const int status = in_a_child([&] {
-        static distlock::server redis{url};
+        static const distlock::server redis{url};
         static std::atomic<distlock::mutex*> its{nullptr};
         static std::atomic<bool> ended{false};
         distlock::mutex_options how;
@@ -296,7 +297,7 @@ void a_slow_on_loss_delays_no_renewal(distlock::server& redis) {
 
 void a_loss_can_end_the_program(const std::string& url) {
     const int status = in_a_child([&] {
-        static distlock::server redis{url};
+        static const distlock::server redis{url};
         distlock::mutex_options how;
         how.ttl = seconds{1};
         how.on_loss = [](distlock::loss_reason) { std::exit(3); };
@@ -329,7 +330,7 @@ void errors_say_what_to_do(distlock::server& redis, const std::string& url) {
     expect_failure(__LINE__, distlock::errc::refused, {"\"list\" at unix:", "WRONGTYPE"}, [&] { list.lock(); });
     ask("DEL list");
 
-    distlock::server gone{url + ".gone"};
+    const distlock::server gone{url + ".gone"};
     distlock::mutex nobody{gone, "errors"};
     expect_failure(__LINE__, distlock::errc::unreachable, {"\"errors\" at unix:", ".gone"},
                    [&] { return nobody.try_lock(); });
@@ -409,6 +410,7 @@ void a_forked_child_closes_its_connections(const std::string& url) {
 }
 
 } // namespace
+// NOLINTEND(modernize-*, readability-container-contains)
 
 int main(int count, char** arguments) try {
     socket_path = arguments[count - 1];

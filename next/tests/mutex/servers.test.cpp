@@ -39,7 +39,7 @@ std::string hosts(int port) {
 
 void expect_lock(const std::string& url, const redis_server& at, const std::string& database = "0") {
     SCOPED_TRACE(url);
-    server redis{url};
+    const server redis{url};
     mutex orders{redis, "orders"};
     const std::lock_guard<mutex> guard{orders};
     auto asked = at.connect_admin();
@@ -98,7 +98,7 @@ TEST(MutexCancel, lets_nobody_in_when_the_owner_unlocks_just_afterwards) {
 
 TEST(MutexRelease, says_whether_the_mutex_was_ours_until_then) {
     const redis_server there;
-    server redis{there.url_unix()};
+    const server redis{there.url_unix()};
     mutex_options how;
     how.on_loss = [](loss_reason) { ADD_FAILURE() << "the caller may hold what this needs"; };
     mutex orders{redis, "orders", how};
@@ -113,7 +113,7 @@ TEST(MutexRelease, says_whether_the_mutex_was_ours_until_then) {
 
 TEST(MutexRelease, tries_again_while_the_server_refuses) {
     const redis_server there;
-    server redis{there.url_unix()};
+    const server redis{there.url_unix()};
     mutex orders{redis, "orders"};
     orders.lock();
     auto asked = there.connect_admin();
@@ -127,7 +127,7 @@ TEST(MutexRelease, tries_again_while_the_server_refuses) {
 
 TEST(MutexRelease, waits_for_an_unlock_that_has_not_got_through) {
     const redis_server there;
-    server redis{there.url_unix()};
+    const server redis{there.url_unix()};
     mutex orders{redis, "orders"};
     orders.lock();
     auto asked = there.connect_admin();
@@ -143,7 +143,7 @@ TEST(MutexRelease, waits_for_an_unlock_that_has_not_got_through) {
 
 TEST(MutexRelease, outlasts_a_restart) {
     redis_server there;
-    server redis{there.url_unix()};
+    const server redis{there.url_unix()};
     mutex orders{redis, "orders"};
     orders.lock();
     there.connect_admin().command({"SAVE"});
