@@ -91,13 +91,13 @@ bool acquire(Lock& lock, hiredis_connection& redis, const options& chosen, const
             is_ours = lock.try_lock_for(has_answered ? deadline - began : 0ns, stop, ec);
         }
         const auto now = lease_clock::now();
-        if (!ec && (is_ours || now >= deadline)) {
-            return is_ours;
-        }
         // Each would wait for the other. So would two readers, if a writer has got in line between them.
-        if (!ec && !has_answered && is_nested(chosen)) {
+        if (!ec && !is_ours && !has_answered && chosen.wait != 0ms && is_nested(chosen)) {
             complain(chosen, "DISTLOCK_KEY says that a with_lock with the same key has started this one: if that still "
                              "runs and uses the same database, they may wait for ever");
+        }
+        if (!ec && (is_ours || now >= deadline)) {
+            return is_ours;
         }
         has_answered = has_answered || !ec || ec == errc::refused;
         if (ec) {
