@@ -11,7 +11,7 @@
 ///         ...
 ///     } // released here, without waiting
 ///
-/// Their members are documented in asio/basic_lock.hpp. With Boost.Asio, define DISTLOCK_BOOST_ASIO in the whole program.
+/// Their members are documented in asio/basic_lock.hpp. For Boost.Asio, define DISTLOCK_BOOST_ASIO everywhere.
 
 #include "distlock/asio/basic_lock.hpp"
 #include "distlock/asio/pool.hpp"       // IWYU pragma: export

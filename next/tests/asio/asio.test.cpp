@@ -32,14 +32,12 @@ constexpr auto deferred = net::experimental::deferred;
 #include <thread>
 #include <vector>
 
-#include <malloc.h>
-
 namespace distlock::test {
 namespace {
 
 using routine = net::awaitable<void>;
 using words = std::vector<std::string>;
-using net::experimental::awaitable_operators::operator||;
+using namespace net::experimental::awaitable_operators;
 
 void spawn(const net::any_io_executor& where, std::function<routine()> body) {
     net::co_spawn(where, std::move(body), [](const std::exception_ptr& error) {
@@ -149,8 +147,9 @@ TEST_F(Asio, RunsAHandlerOnItsOwnExecutorAndKeepsThatRunning) {
     net::io_context elsewhere;
     asio_lock lock{ours, "k"};
     lock.async_lock(net::bind_executor(elsewhere, note("lock")));
-    const auto pools_loop = in_background([&] { finish(io); });
+    auto pools_loop = in_background([&] { finish(io); });
     finish(elsewhere);
+    pools_loop.get();
     EXPECT_EQ(log, words{"lock"});
 }
 
@@ -434,8 +433,8 @@ TEST_F(Asio, ThePoolAndItsLocksMayOutliveTheContext) {
     EXPECT_EQ(log, words{"lock"});
 }
 
-#if !defined(__SANITIZE_THREAD__) && !__has_feature(thread_sanitizer) // which allows no threads in such a child
-TEST_F(Asio, AForkedChildMakesItsOwnPoolAndLeavesItsParentsLockAlone) {
+#if !__has_feature(thread_sanitizer) // which allows no threads in such a child
+TEST_F(Asio, AForkedChildMakesItsOwnPoolAndOwnsNothingOfItsParent) {
     auto lock = std::make_unique<asio_lock>(ours, "k");
     run(io, [&]() -> routine { co_await lock->async_lock(); });
     const auto child = [&] {
@@ -534,14 +533,17 @@ TEST(AsioSlow, WorksInACluster) {
 
 using AsioAlone = Asio;
 
-TEST_F(AsioAlone, AHundredThousandOperationsWaitAtOnce) {
+TEST_F(AsioAlone, VeryManyOperationsWaitAtOnce) {
+#if defined(__OPTIMIZE__) && !__has_feature(address_sanitizer) && !__has_feature(thread_sanitizer)
     constexpr int count = 100'000;
+#else
+    constexpr int count = 5'000; // more would take minutes in such a build
+#endif
     constexpr int keys = 100;
     std::vector<redis_lock<pool<>>> holders;
     for (int i = 0; i < keys; ++i) {
         holders.emplace_back(theirs, "k" + std::to_string(i)).lock();
     }
-    const auto before = ::mallinfo2().uordblks;
     int served = 0;
     for (int i = 0; i < count; ++i) {
         spawn(io.get_executor(), [&, i]() -> routine {
@@ -552,7 +554,6 @@ TEST_F(AsioAlone, AHundredThousandOperationsWaitAtOnce) {
     }
     io.poll();
     ASSERT_TRUE(eventually([&] { return waiting(redis) == count; }, 12 * patience));
-    RecordProperty("octets_for_each", std::to_string((::mallinfo2().uordblks - before) / count));
     holders.clear();
     io.run();
     EXPECT_EQ(served, count);

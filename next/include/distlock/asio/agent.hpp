@@ -78,7 +78,7 @@ public:
     bool start(const std::shared_ptr<operation>& one) {
         bool is_started = false;
         change([&] {
-            if (!is_closed_ && to_executor->executor()) {
+            if (!is_closed_ && to_executor->is_open()) {
                 client_.events.start();
                 to_executor->keep(one);
                 queue_.push_back(one.get());
@@ -89,7 +89,7 @@ public:
         return is_started;
     }
 
-    void unlock() noexcept {
+    void unlock() noexcept { // NOLINT(bugprone-exception-escape): as in any destructor, no memory ends the program
         change([this] {
             ++unlocks_;
             queue_.push_back(nullptr);
@@ -107,7 +107,7 @@ public:
     }
 
     /// The lock object ends.
-    void close() noexcept {
+    void close() noexcept { // NOLINT(bugprone-exception-escape): as in unlock()
         change([this] {
             is_closed_ = true;
             for (operation* const each : queue_) {
@@ -142,7 +142,7 @@ public:
         return one.failure ? one.failure->code : std::error_code{};
     }
 
-    lease_facts facts() noexcept {
+    lease_facts facts() noexcept { // NOLINT(bugprone-exception-escape): as in unlock()
         lease_facts seen;
         change([&] {
             seen.is_owned = is_owned() && is_known_ && known_at_ == unlocks_;
@@ -304,7 +304,7 @@ private:
         let_go();
         renew_patience();
         end_waits_for_loss();
-        if (has_untold() && to_executor->executor()) {
+        if (has_untold() && to_executor->is_open()) {
             auto waits = std::make_shared<operation>(shared_from_this(), task{await_release});
             aside_.push_back(waits.get());
             to_executor->keep(std::move(waits));
@@ -384,7 +384,7 @@ private:
 
     template <class Event, class... Arguments>
     void tell(Event event, Arguments... arguments) {
-        if (lock_.observe != nullptr && to_executor->executor()) {
+        if (lock_.observe != nullptr && to_executor->is_open()) {
             ++notices_;
             to_executor->send(std::make_shared<notice>(shared_from_this(),
                                                        [=, this] { (its.observe->*event)(its.key(), arguments...); }));

@@ -96,7 +96,7 @@ struct initiation {
 
     template <class Handler>
     void operator()(Handler handler) const {
-        if (of->to_executor->executor()) {
+        if (of->to_executor->is_open()) {
             std::make_shared<handled_operation<Handler, Results...>>(of, make_task(), std::move(handler))->start();
         }
     }

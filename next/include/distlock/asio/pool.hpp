@@ -23,7 +23,8 @@ namespace front {
 
 /// An executor, or what has one, such as an io_context.
 struct executor_argument {
-    template <std::derived_from<net::execution_context> Context>
+    template <class Context>
+        requires requires(Context& context) { context.get_executor(); }
     executor_argument(Context& context)
         : executor{context.get_executor()} {}
     template <std::convertible_to<net::any_io_executor> Executor>

@@ -38,18 +38,19 @@ public:
     /// Makes one that is closed with the executor's context.
     static std::shared_ptr<relay> make(std::shared_ptr<const engine::home> of, const net::any_io_executor& where) {
         auto made = std::make_shared<relay>(std::move(of), where);
-        net::use_service<closer<>>(net::query(where, net::execution::context)).add(made);
+        net::use_service<closer>(net::query(where, net::execution::context)).add(made);
         return made;
     }
 
-    /// Empty once the context has ended.
+    /// False once the context has ended. The executor is empty then.
+    bool is_open() const noexcept { return static_cast<bool>(executor_); }
     const net::any_io_executor& executor() const noexcept { return executor_; }
     /// False in a forked child, where the loop's mutex may be locked for ever.
     bool is_here() const noexcept { return process_.is_current(); }
 
     // ---- under the loop's mutex
 
-    /// Keeps the job, and the context running, until pass(). Precondition: there is an executor.
+    /// Keeps the job, and the context running, until pass(). Precondition: is_open().
     void keep(std::shared_ptr<job> one) {
         if (!work_) {
             work_ = net::prefer(executor_, net::execution::outstanding_work.tracked);
@@ -70,11 +71,9 @@ public:
     engine::client& client = home->here();
 
 private:
-    /// A template only so that its `id` can be defined in a header.
-    template <class = void>
     class closer final : public net::execution_context::service {
     public:
-        static inline net::execution_context::id id;
+        static inline net::execution_context::id id; // NOLINT(bugprone-throwing-static-initialization): it is empty
 
         explicit closer(net::execution_context& context)
             : service{context} {}
@@ -99,7 +98,7 @@ private:
     };
 
     void schedule() {
-        if (executor_ && !std::exchange(is_scheduled_, true)) {
+        if (is_open() && !std::exchange(is_scheduled_, true)) {
             net::post(executor_, [weak = weak_from_this()] {
                 if (const auto self = weak.lock(); self && self->is_here()) {
                     self->run_due();

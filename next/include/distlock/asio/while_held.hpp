@@ -29,7 +29,7 @@ struct when_done_or_lost {
 ///
 ///     const bool is_done = co_await distlock::while_held(lock, write_report());
 ///
-/// The lease is renewed even if the lock has a `ttl`. Once the pool has reached its server, the wait outlasts any outage.
+/// The lease is renewed even if the lock has a `ttl`. Once the pool has reached its server, the wait outlasts outages.
 ///
 /// Returns true if the lock was ours until `work` was done. If the lease is lost, it cancels `work`, waits for its end
 /// and returns false. Throws what async_lock() throws, and what `work` throws unless the lease is lost. While it runs,
