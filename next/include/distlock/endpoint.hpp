@@ -6,11 +6,13 @@
 #include "distlock/error.hpp"
 
 #include <charconv>
+#include <concepts>
 #include <cstddef>
 #include <cstdint>
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <type_traits>
 
 namespace distlock {
 
@@ -42,6 +44,24 @@ struct endpoint {
 };
 
 namespace detail {
+
+/// A URL as an argument. Unlike a std::string_view it takes a null pointer, as from std::getenv(), for an empty text.
+/// And {"a", "b"} does not make one from two iterators.
+class url_text {
+public:
+    template <std::convertible_to<std::string_view> Text>
+    url_text(const Text& text) { // NOLINT(google-explicit-constructor)
+        if constexpr (std::is_pointer_v<Text>) {
+            text_ = text != nullptr ? text : "";
+        } else {
+            text_ = text;
+        }
+    }
+    operator std::string_view() const noexcept { return text_; } // NOLINT(google-explicit-constructor)
+
+private:
+    std::string_view text_;
+};
 
 inline constexpr auto complaint_about_password = "write a / in the password as %2F, and a ? as %3F";
 

@@ -18,7 +18,7 @@
 
 namespace distlock {
 
-/// A connection to one server, made once and used by all threads at any time:
+/// A connection to a server, made once and used by all threads at any time:
 ///
 ///     distlock::hiredis_connection redis{"redis://127.0.0.1:6379"};
 ///     distlock::redis_lock lock{redis, "orders:42"}; // in any thread
@@ -29,12 +29,18 @@ namespace distlock {
 /// A forked child gets sockets of its own. Locks may outlive the object: its sockets are closed with the last of them.
 class hiredis_connection : public front::connection_base {
 public:
-    /// Takes `redis://user:password@host:port/db`, `host:port`, `rediss://` or `unix:///path?db=n` (endpoint.hpp). No
-    /// I/O. Throws errc::invalid_argument for a malformed URL, for options that cannot work, and in a program that
-    /// mixes hiredis 0.14 and 1.x.
-    explicit hiredis_connection(std::string_view url, hiredis_options options = {})
-        : hiredis_connection{parse_url(url), std::move(options)} {}
-    /// It leads to one server.
+    /// Takes one of these, also with `valkey` for `redis`, and with blanks or line breaks around it:
+    ///
+    /// - `redis://user:password@host:port/db`, `host:port`, `unix:///path?db=n`
+    /// - `redis+sentinel://user:password@host:port,host:port/master/db?sentinel_user=u&sentinel_password=p`
+    /// - `redis+cluster://user:password@host:port,host:port`
+    /// - `rediss://`, `rediss+sentinel://` and `rediss+cluster://`, with the members of distlock::openssl as parameters
+    ///
+    /// All take the parameters `db`, `username`, `password` and `connections`. No I/O. Throws errc::invalid_argument
+    /// for a null or malformed URL, for options that cannot work, and in a program that mixes hiredis 0.14 and 1.x.
+    explicit hiredis_connection(detail::url_text url, hiredis_options options = {})
+        : connection_base{transport::plan_for(std::string_view{url}, std::move(options))} {}
+    /// It takes one URL.
     explicit hiredis_connection(detail::mistaken_url, hiredis_options = {}) = delete;
 
     /// The same for a server that is not named by a URL.

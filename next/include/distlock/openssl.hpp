@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-/// TLS by OpenSSL. Link distlock::openssl, or libssl and libcrypto.
+/// TLS by OpenSSL. Link distlock::openssl, or libssl and libcrypto. If any file of a program includes this, URLs that
+/// begin with rediss work without the option `tls`.
 
 #include "distlock/error.hpp"
 #include "distlock/transport/openssl_filter.hpp"
@@ -123,5 +124,19 @@ private:
         return made;
     }
 };
+
+namespace transport {
+
+struct openssl_for_urls {
+    openssl_for_urls() noexcept {
+        tls_from_files = [](const tls_files& from) -> std::shared_ptr<const tls_provider> {
+            return openssl{from.ca_file, from.ca_directory, from.certificate_file, from.key_file, from.server_name};
+        };
+    }
+};
+/// The priority puts it ahead of a connection that is a global variable in another file.
+[[gnu::init_priority(1000)]] inline const openssl_for_urls registers_openssl;
+
+} // namespace transport
 
 } // namespace distlock

@@ -5,8 +5,6 @@
 #include "distlock/detail/two_literals.hpp"
 #include "distlock/hiredis.hpp" // IWYU pragma: export
 
-#include <string_view>
-
 namespace distlock {
 
 /// The connection that a program makes once, and shares between all its threads and locks:
@@ -18,10 +16,10 @@ namespace distlock {
 template <connection Conn = hiredis_connection>
 class pool : public Conn {
 public:
-    /// Leads to the server at this URL: see hiredis_connection. No I/O.
-    explicit pool(std::string_view server_url, const hiredis_options& options = {})
+    /// Leads to the server, sentinels or cluster at this URL: see hiredis_connection. No I/O.
+    explicit pool(detail::url_text server_url, const hiredis_options& options = {})
         : Conn{server_url, options} {}
-    /// A URL names one server.
+    /// It takes one URL.
     explicit pool(detail::mistaken_url, const hiredis_options& = {}) = delete;
 
     /// Leads to the same server as `like`, with the same options, but over sockets of its own.
@@ -32,7 +30,7 @@ public:
     pool another() const { return pool{static_cast<const Conn&>(*this)}; }
 };
 
-/// Deduces a pool for one server.
-pool(std::string_view, const hiredis_options& = {}) -> pool<hiredis_connection>;
+/// Deduces a pool for a URL.
+pool(detail::url_text, const hiredis_options& = {}) -> pool<hiredis_connection>;
 
 } // namespace distlock

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "distlock/connection.hpp"
+#include "distlock/endpoint.hpp"
 #include "distlock/engine/client.hpp"
 #include "distlock/error.hpp"
 #include "distlock/front/connection_definition.hpp"
@@ -39,14 +40,7 @@ template <connection Conn>
 class quorum : public front::connection_base {
     static constexpr bool is_ours = std::derived_from<Conn, front::connection_base>;
 
-    /// Needed because {"a", "b"} would otherwise call std::string_view's constructor for two iterators.
-    struct url {
-        template <std::convertible_to<std::string_view> Text>
-        url(const Text& its) // NOLINT(google-explicit-constructor)
-            : text{its} {}
-        operator std::string_view() const noexcept { return text; } // NOLINT(google-explicit-constructor)
-        std::string_view text;
-    };
+    using url = detail::url_text;
 
 public:
     /// Makes one connection from each of `addresses`. Throws errc::invalid_argument if there are none, if two are the

@@ -51,7 +51,6 @@ TEST_F(Connection, RefusesBadOptionsAtOnce) {
     EXPECT_TRUE(refuses({.database = -1}, "database"));
     EXPECT_TRUE(refuses({.connections = 0}, "no connections"));
     EXPECT_TRUE(refuses({.largest_reply = 0}, "largest_reply"));
-    EXPECT_TRUE(fails_with([] { const pool redis{"rediss://h"}; }, errc::invalid_argument, "needs the option tls"));
 }
 
 TEST_F(Connection, CopiesHaveTheSameOptionsAndSocketsOfTheirOwn) {

@@ -16,6 +16,7 @@
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <vector>
 
 namespace distlock::engine {
 
@@ -104,6 +105,8 @@ public:
     virtual time_point silent_since(std::string_view key, time_point /*now*/) const { return heard_at(key); }
     /// Equal for two links that are known to lead to the same data; empty if that is not known.
     virtual std::string_view identity() const { return {}; }
+    /// For each master a `key` with which a command goes there. Valid once a command has been answered.
+    virtual std::vector<std::string> key_for_each_server() const { return {std::string{}}; }
     /// For messages. May be empty.
     virtual std::string address() const = 0;
 };

@@ -30,8 +30,9 @@ class destination {
 public:
     using found_credentials = std::expected<credentials, std::string>;
 
-    destination(engine::loop& events, endpoint server, hiredis_options how)
+    destination(engine::loop& events, endpoint server, hiredis_options how, std::string other_name)
         : options{std::move(how)}
+        , alias{std::move(other_name)}
         , events_{events}
         , server_{std::move(server)} {}
     destination(const destination&) = delete;
@@ -102,6 +103,7 @@ public:
     }
 
     const hiredis_options options;
+    const std::string alias; ///< see tls_provider::filter_for()
     std::vector<std::function<void()>> after_look_up;
     bool has_logged_in = false;
 

@@ -40,4 +40,12 @@ struct hiredis_options {
     bool allow_eviction = false;
 };
 
+/// How a sentinel_connection connects.
+struct sentinel_options {
+    /// For the master. It gets the sentinels' `tls` if it has none.
+    hiredis_options master{};
+    /// For the sentinels. If their URLs begin with rediss:// and there is no `tls` here, they get the master's.
+    hiredis_options sentinels{};
+};
+
 } // namespace distlock

@@ -9,6 +9,7 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509_vfy.h>
+#include <openssl/x509v3.h>
 
 #include <array>
 #include <climits>
@@ -47,8 +48,11 @@ inline std::string openssl_complaint() {
 /// is no close_notify at the end: RESP shows by itself whether a command is whole.
 class openssl_filter final : public tls_filter {
 public:
-    /// Returns false if OpenSSL reports an error.
-    bool prepare(SSL_CTX& context, std::string name) {
+    /// Returns false if OpenSSL reports an error. See tls_provider::filter_for().
+    bool prepare(SSL_CTX& context, std::string name, const std::string& alias) {
+        if (!alias.empty() && is_address(name) && !is_address(alias)) {
+            address_ = std::exchange(name, alias);
+        }
         if (name.ends_with('.')) {
             name.pop_back(); // certificates and RFC 6066 (section 3) leave the final dot out
         }
@@ -63,6 +67,10 @@ public:
         SSL_set_connect_state(tls_.get());
         if (in == nullptr || out == nullptr) {
             return false;
+        }
+        if (!address_.empty()) {
+            SSL_set_verify(tls_.get(), SSL_VERIFY_PEER, &accepts_address);
+            SSL_set_ex_data(tls_.get(), 0, this);
         }
         auto* const wanted = SSL_get0_param(tls_.get());
         if (X509_VERIFY_PARAM_set1_ip_asc(wanted, name.c_str()) == 1) {
@@ -104,6 +112,43 @@ public:
     bool is_established() const override { return is_established_; }
 
 private:
+    static bool is_address(const std::string& host) {
+        auto* const octets = a2i_IPADDRESS(host.c_str());
+        const bool is_one = octets != nullptr;
+        ASN1_OCTET_STRING_free(octets);
+        return is_one;
+    }
+
+    /// Given a name and an address, OpenSSL would require both. So it gets the name, and this lets the address do.
+    static int accepts_address(int is_well, X509_STORE_CTX* check) {
+        if (is_well == 1 || X509_STORE_CTX_get_error(check) != X509_V_ERR_HOSTNAME_MISMATCH) {
+            return is_well;
+        }
+        const auto* const tls =
+            static_cast<SSL*>(X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx()));
+        const auto* const self = static_cast<const openssl_filter*>(SSL_get_ex_data(tls, 0));
+        if (self == nullptr || X509_check_ip_asc(X509_STORE_CTX_get0_cert(check), self->address_.c_str(), 0) != 1) {
+            return 0;
+        }
+        X509_STORE_CTX_set_error(check, X509_V_OK);
+        return 1;
+    }
+
+    static const char* advice_for(long verdict) noexcept {
+        switch (verdict) {
+        case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
+        case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
+        case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
+        case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
+            return " (to trust the server's authority, give its certificate as ca_file)";
+        case X509_V_ERR_HOSTNAME_MISMATCH:
+        case X509_V_ERR_IP_ADDRESS_MISMATCH:
+            return " (if the certificate is meant to have another name, give that as server_name)";
+        default:
+            return "";
+        }
+    }
+
     /// True if we do not trust the server, or if it rejects us in an alert, which OpenSSL reports as its number plus
     /// SSL_AD_REASON_OFFSET. With TLS 1.3 that comes after the handshake. "Internal error" is not about us.
     static bool is_rejection(unsigned long code) noexcept {
@@ -116,7 +161,8 @@ private:
         const bool is_rejected = is_rejection(ERR_peek_last_error());
         std::string why = openssl_complaint();
         if (const auto verdict = SSL_get_verify_result(tls_.get()); verdict != X509_V_OK) {
-            why = std::string{"certificate verify failed: "} + X509_verify_cert_error_string(verdict);
+            why = std::string{"certificate verify failed: "} + X509_verify_cert_error_string(verdict) +
+                  advice_for(verdict);
         }
         if (why.empty()) {
             return std::unexpected{engine::failure{errc::unreachable, "the server closed the connection"}};
@@ -127,6 +173,7 @@ private:
     }
 
     openssl_ptr<SSL> tls_;
+    std::string address_; // that the certificate may have instead of the name
     bool is_established_ = false;
 };
 
@@ -137,9 +184,11 @@ public:
         : context_{std::move(context)}
         , server_name_{std::move(server_name)} {}
 
-    std::expected<std::unique_ptr<tls_filter>, engine::failure> filter_for(const std::string& host) const override {
+    std::expected<std::unique_ptr<tls_filter>, engine::failure> filter_for(const std::string& host,
+                                                                           const std::string& alias) const override {
         auto made = std::make_unique<openssl_filter>();
-        if (!made->prepare(*context_, server_name_.empty() ? host : server_name_)) {
+        if (!(server_name_.empty() ? made->prepare(*context_, host, alias)
+                                   : made->prepare(*context_, server_name_, {}))) {
             return std::unexpected{engine::failure{errc::refused, "TLS cannot verify this host: " + openssl_complaint(),
                                                    engine::outlook::final}};
         }

@@ -21,8 +21,12 @@ public:
         : session_{events, to, *this} {}
 
     void send(const engine::command& what, engine::answer_handler then, time_point now) {
-        queued_.emplace_back(what, std::move(then));
+        queue(what, std::move(then));
         send_batch(now);
+    }
+    /// For a command that has to be right in front of the next one.
+    void queue(const engine::command& what, engine::answer_handler then) {
+        queued_.emplace_back(what, std::move(then));
     }
 
     void reset() { session_.reset("the server has changed"); }

@@ -13,6 +13,7 @@
 #include "distlock/transport/session.hpp"
 
 #include <algorithm>
+#include <array>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -24,9 +25,9 @@ namespace distlock::transport {
 /// replicas. Each is opened when it is first needed. It has to live until its loop has been stopped.
 class server_link final : public engine::link, session::owner {
 public:
-    server_link(engine::loop& events, listener& above, endpoint server, hiredis_options options)
+    server_link(engine::loop& events, listener& above, endpoint server, hiredis_options options, std::string alias = {})
         : above_{above}
-        , to_{events, std::move(server), std::move(options)}
+        , to_{events, std::move(server), std::move(options), std::move(alias)}
         , state_{to_.options.allow_eviction}
         , commands_{events, to_, *this}
         , inbox_{events, to_, *this, above}
@@ -61,13 +62,34 @@ public:
     /// For a master that moves. The commands that are under way fail, and later ones go to `other`.
     void point_to(endpoint other) {
         to_.point_to(std::move(other));
+        hang_up();
+    }
+
+    /// Closes all sockets. The commands that are under way fail.
+    void hang_up() {
         commands_.reset("the server has changed");
         inbox_.reset();
         replicated_.reset();
     }
 
     /// For a server that has taken over another one's keys, which this link cannot see by itself.
-    void begin_owners_first(time_point now) { state_.begin_owners_first(now); }
+    /// Its owners come first from when it takes commands.
+    void take_over(time_point now) {
+        commands_.is_open() ? hold_attempts_until(now + engine::owners_first_for) : state_.expect_another(now);
+    }
+    void hold_attempts_until(time_point end) { state_.hold_attempts_until(end); }
+
+    /// For a slot that this node is importing. ASKING only holds for the very next command on its socket, so it is
+    /// treated like that one in all else.
+    void send_asking(const engine::command& what, engine::answer_handler then, time_point now) {
+        static constexpr std::array<std::string_view, 1> words{"ASKING"};
+        const engine::answer_handler ignore = [](const engine::answer&, time_point) {};
+        engine::command asking = what;
+        asking.words = words;
+        asking.script = nullptr;
+        what.replicas > 0 ? replicated_.queue(asking, ignore) : send(asking, ignore, now);
+        send(what, std::move(then), now);
+    }
 
 private:
     /// Where INFO is forbidden, the script also shows whether the server is still loading.

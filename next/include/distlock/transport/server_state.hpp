@@ -38,6 +38,12 @@ public:
         seen_at_ = now;
     }
 
+    /// The next server that we meet has taken over another one's keys.
+    void expect_another(time_point now) noexcept {
+        expects_another_ = true;
+        seen_at_ = now;
+    }
+
     /// Notes an error, if it says that the server with this run_id (which may be unknown) is loading or a replica.
     void turned_away(std::string_view error, const std::string& run_id, time_point now) {
         const bool is_loading = protocol::has_code(error, "LOADING");
@@ -56,14 +62,15 @@ public:
     /// This server takes commands now. Returns true if it is another one than before, or may be.
     bool meet(const server_info& info, time_point now) {
         const bool can_compare = !info.run_id.empty() && !run_id_.empty();
-        const bool is_replaced = was_unfit(info.run_id) || (can_compare ? info.run_id != run_id_ : is_away_);
+        const bool is_replaced = std::exchange(expects_another_, false) || was_unfit(info.run_id) ||
+                                 (can_compare ? info.run_id != run_id_ : is_away_);
         if (is_replaced) {
             evicted_keys_.reset();
             evicts_until_ = {};
             unfit_.clear();
         }
         if (is_replaced && may_be_recent(info, now)) {
-            begin_owners_first(now);
+            hold_attempts_until(now + engine::owners_first_for);
         }
         run_id_ = info.run_id;
         is_away_ = false;
@@ -73,7 +80,7 @@ public:
         return is_replaced;
     }
 
-    void begin_owners_first(time_point now) noexcept { owners_only_until_ = now + engine::owners_first_for; }
+    void hold_attempts_until(time_point end) noexcept { owners_only_until_ = std::max(owners_only_until_, end); }
     time_point owners_only_until() const noexcept { return owners_only_until_; }
     const std::string& run_id() const noexcept { return run_id_; }
 
@@ -145,6 +152,7 @@ private:
     time_point owners_only_until_;
     bool has_served_ = false;
     bool is_away_ = false;
+    bool expects_another_ = false;
 
     std::string policy_;
     std::optional<std::uint64_t> evicted_keys_;

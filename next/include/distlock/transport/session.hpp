@@ -31,6 +31,8 @@ class session final : stream::owner, engine::timer {
 public:
     class owner {
     public:
+        /// False if a replica will do too.
+        virtual bool needs_a_master() const { return true; }
         /// The login is being put together, and ask() adds to it.
         virtual void logging_in(time_point /*now*/) {}
         /// The commands that have waited are sent after this.
@@ -187,7 +189,8 @@ private:
     // ---- connecting
 
     void connect(time_point now) {
-        auto tls = to_.options.tls ? to_.options.tls->filter_for(to_.server().host) : std::unique_ptr<tls_filter>{};
+        auto tls =
+            to_.options.tls ? to_.options.tls->filter_for(to_.server().host, to_.alias) : std::unique_ptr<tls_filter>{};
         if (!tls) {
             return give_up({std::move(tls.error())}, now);
         }
@@ -254,7 +257,7 @@ private:
             stream_.close({errc::protocol, "unexpected reply while logging in", engine::outlook::final});
         } else if (got) {
             info_.read(*got);
-            if (auto why = info_.unfit()) {
+            if (auto why = info_.unfit(); why && above_.needs_a_master()) {
                 stream_.close(std::move(*why));
             }
         }

@@ -30,8 +30,21 @@ class tls_provider {
 public:
     virtual ~tls_provider() = default;
 
-    /// A filter that only accepts a certificate for `host`.
-    virtual std::expected<std::unique_ptr<tls_filter>, engine::failure> filter_for(const std::string& host) const = 0;
+    /// A filter that only accepts a certificate for `host`. If that is an address, one for the name `alias` does too.
+    virtual std::expected<std::unique_ptr<tls_filter>, engine::failure> filter_for(const std::string& host,
+                                                                                   const std::string& alias) const = 0;
 };
+
+/// What a URL says about TLS, as in distlock::openssl.
+struct tls_files {
+    std::string ca_file{};
+    std::string ca_directory{};
+    std::string certificate_file{};
+    std::string key_file{};
+    std::string server_name{};
+};
+
+/// Set before main() by <distlock/openssl.hpp>, so that only the programs that include it need OpenSSL.
+inline constinit std::shared_ptr<const tls_provider> (*tls_from_files)(const tls_files&) = nullptr;
 
 } // namespace distlock::transport
