@@ -8,6 +8,7 @@
 #include "support/fault_proxy.hpp"
 #include "support/process.hpp"
 #include "support/redis_server.hpp"
+#include "support/sentinel.hpp"
 #include "support/temp_dir.hpp"
 
 #include <algorithm>
@@ -17,6 +18,7 @@
 #include <fstream>
 #include <iterator>
 #include <memory>
+#include <optional>
 #include <stdexcept>
 #include <stop_token>
 #include <string>
@@ -28,7 +30,7 @@ namespace chaos {
 using namespace std::chrono_literals;
 
 /// Servers, and workers that share a lock on them. Each worker reaches each server through its own proxy. There is no
-/// proxy for the arenas named `over_...`: it cannot read TLS.
+/// proxy for the arenas named `over_...`: it cannot read TLS, and sentinels and clusters name the server itself.
 class arena {
     using fault_proxy = distlock::test::fault_proxy;
     using redis_server = distlock::test::redis_server;
@@ -38,10 +40,16 @@ public:
         : lock_{std::move(lock)}
         , seed_{seed} {
         auto options = lock_ == "over_tls" ? authority_.server() : distlock::test::redis_server_options{};
+        options.cluster = lock_ == "over_cluster";
         // Acknowledged writes survive a kill, as the locks assume.
         options.args.insert(options.args.end(), {"--appendonly", "yes", "--appendfsync", "always"});
         for (int i = 0; i < (lock_ == "redlock" ? 3 : 1); ++i) {
             servers_.push_back(std::make_unique<redis_server>(options));
+        }
+        if (options.cluster) {
+            servers_.front()->serve_slots();
+        } else if (lock_ == "over_sentinel") {
+            sentinel_.emplace(servers_.front()->port(), 2); // it starts no failover, which could lose writes
         }
         for (std::size_t i = 0; i < servers_.size(); ++i) {
             watchers_.emplace_back([this, i](const std::stop_token& stop) {
@@ -151,8 +159,14 @@ private:
         return dir_.path() / (std::to_string(of.number) + ".output");
     }
 
-    void start(worker& place) {
+    std::string direct_url(const redis_server& of) const {
+        if (sentinel_) {
+            return "redis+sentinel://127.0.0.1:" + std::to_string(sentinel_->port()) + "/mymaster";
+        }
+        return lock_ == "over_cluster" ? "redis+cluster://127.0.0.1:" + std::to_string(of.port()) : of.url_tcp();
+    }
 
+    void start(worker& place) {
         place.ways.clear();
         std::vector<std::string> command{"/proc/self/exe",
                                          "--worker",
@@ -167,8 +181,7 @@ private:
                                          authority_.ca_file()};
         for (const auto& each : servers_) {
             const auto url = has_proxies() ? place.ways.emplace_back(std::make_unique<fault_proxy>(*each))->url_unix()
-
-                                           : each->url_tcp();
+                                           : direct_url(*each);
             command.insert(command.end(), {"--server", url});
         }
         place.process = distlock::test::process{command, output(place)};
@@ -245,6 +258,7 @@ private:
     distlock::test::temp_dir dir_;
     distlock::test::authority authority_;
     std::vector<std::unique_ptr<redis_server>> servers_;
+    std::optional<distlock::test::sentinel> sentinel_;
     std::array<time, 3> down_since_{};
     std::array<worker, leases.size()> workers_;
     std::string complaints_;

@@ -128,7 +128,7 @@ void work(const job& its) {
     hiredis_connection server{its.servers.front()};
     const auto options = options_for(its, server);
     using plain_lock = distlock::redis_lock<hiredis_connection>;
-    if (its.lock == "redis_lock") {
+    if (its.lock == "redis_lock" || its.lock.starts_with("over_")) {
         in_threads(its, [&] { return plain_lock{server, key, options}; });
     } else if (its.lock == "polling_lock") {
         in_threads(its, [&] { return distlock::redis_lock{server, key, options, distlock::retry::sleep{20ms}}; });

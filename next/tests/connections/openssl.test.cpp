@@ -47,6 +47,46 @@ TEST_F(Tls, AServerThatNobodyVouchesForEndsAWait) {
     EXPECT_TRUE(can_lock(named));
 }
 
+TEST_F(Tls, AUrlIsEnoughAndTheErrorsNameWhatItLacks) {
+    const redis_server server{trusted.server(trusted.issue("DNS:cache.example"))};
+    const auto locks_with = [&](const std::string& parameters) {
+        pool redis{server.url_tcp() + parameters, patient()};
+        return can_lock(redis);
+    };
+    const auto trust = "?ca_file=" + trusted.ca_file();
+    EXPECT_TRUE(fails_with([&] { locks_with(""); }, errc::refused, "ca_file"));
+    EXPECT_TRUE(fails_with([&] { locks_with(trust); }, errc::refused, "server_name"));
+    EXPECT_TRUE(locks_with(trust + "&server_name=cache.example"));
+}
+
+TEST_F(Tls, ANodeThatIsAnnouncedByAddressNeedsThatOrTheNameInTheUrl) {
+    const auto node_with = [&](const std::string& names) {
+        auto options = trusted.server(trusted.issue(names));
+        options.cluster = true;
+        options.args.insert(options.args.end(), {"--tls-cluster", "yes", "--cluster-announce-ip", "127.0.0.1"});
+        auto node = std::make_unique<redis_server>(options);
+        node->serve_slots();
+        return node;
+    };
+    const auto locks_at = [&](const redis_server& node, bool also_by_address) {
+        const auto port = ':' + std::to_string(node.port());
+        const auto hosts = "localhost" + port + (also_by_address ? ",127.0.0.1" + port : "");
+        pool redis{"rediss+cluster://" + hosts + "?ca_file=" + trusted.ca_file(), patient()};
+        return can_lock(redis);
+    };
+    EXPECT_TRUE(locks_at(*node_with("DNS:localhost"), false));
+    EXPECT_TRUE(locks_at(*node_with("IP:127.0.0.1"), true));
+    const auto stranger = node_with("DNS:cache.example,IP:127.0.0.2");
+    EXPECT_TRUE(fails_with([&] { locks_at(*stranger, true); }, errc::refused, "mismatch"));
+}
+
+TEST_F(Tls, AUrlWithoutItGetsAHint) {
+    const redis_server server{trusted.server()};
+    pool redis{"redis://127.0.0.1:" + std::to_string(server.port()), patient()};
+    EXPECT_EQ(error_of(redis), errc::unreachable);
+    EXPECT_TRUE(redis.last_error().contains("use rediss://")) << redis.last_error();
+}
+
 TEST_F(Tls, OurCertificateIsShownWhereItIsAskedFor) {
     const redis_server server{trusted.server(trusted.issue("IP:127.0.0.1"), true)};
     EXPECT_TRUE(is_rejected(server.url_tcp(), usual, "alert"));

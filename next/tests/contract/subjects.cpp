@@ -4,11 +4,14 @@
 #include "contract/subject.hpp"
 #include "support/certificates.hpp"
 #include "support/lock_test.hpp"
+#include "support/sentinel.hpp"
 
+#include <distlock/cluster.hpp>
 #include <distlock/hiredis.hpp>
 #include <distlock/hiredis_ref.hpp>
 #include <distlock/openssl.hpp>
 #include <distlock/redis_plus_plus.hpp>
+#include <distlock/sentinel.hpp>
 
 #include <hiredis/hiredis.h>
 
@@ -34,6 +37,19 @@ struct tls_server : private authority, one_server {
         : one_server{redis_server{authority::server()}} {}
     using authority::ca_file;
     using one_server::server;
+};
+
+struct watched_server : one_server {
+    sentinel watcher{server.port(), 2};
+};
+
+struct cluster_of_one : one_server {
+    cluster_of_one()
+        : one_server{redis_server{{.cluster = true}}} {
+        server.serve_slots();
+        auto node = server.connect_admin();
+        EXPECT_TRUE(eventually([&] { return node.command({"CLUSTER", "INFO"}).text().contains("cluster_state:ok"); }));
+    }
 };
 
 struct three_masters {
@@ -71,6 +87,18 @@ struct over_pool {
     using servers = one_server;
     const servers& at;
     pool<> conn{at.server.url_unix()};
+};
+
+struct over_sentinel {
+    using servers = watched_server;
+    const servers& at;
+    sentinel_connection conn{{at.watcher.url()}, "mymaster"};
+};
+
+struct over_cluster {
+    using servers = cluster_of_one;
+    const servers& at;
+    cluster_connection conn{{at.server.url_tcp()}};
 };
 
 struct over_quorum {
@@ -220,6 +248,8 @@ std::vector<subject> all_subjects() {
         subject_of<plain, over_unix>("RedisLockOverUnix"),
         subject_of<plain, over_tcp>("RedisLockOverTcp"),
         subject_of<plain, over_tls>("RedisLockOverTls"),
+        subject_of<plain, over_sentinel>("RedisLockOverSentinel"),
+        subject_of<two_keys, over_cluster>("MultiLockOverCluster"),
         subject_of<plain, over_hiredis_ref>("RedisLockOverHiredisRef"),
         subject_of<plain, over_redis_plus_plus>("RedisLockOverRedisPlusPlus"),
         subject_of<plain, over_own_class>("RedisLockOverOwnClass"),

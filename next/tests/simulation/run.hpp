@@ -148,12 +148,12 @@ private:
     void harm_server() {
         site& one = any_site();
         const instant length = world_.random.between(10ms, 3s);
-        const std::size_t choice = world_.random.below(5);
-        world_.trace(
-            "FAULT: site ", one.number,
-            std::array{" stalls", " flushes its scripts", " closes all connections", " restarts", " refuses side keys"}
-                .at(choice),
-            ", ", length / 1ms, " ms");
+        const std::size_t choice = world_.random.below(6);
+        world_.trace("FAULT: site ", one.number,
+                     std::array{" stalls", " flushes its scripts", " closes all connections", " restarts",
+                                " refuses side keys", " moves slots"}
+                         .at(choice),
+                     ", ", length / 1ms, " ms");
         if (choice == 0) {
             one.master().door.shut_for(length);
         } else if (choice == 1) {
@@ -162,8 +162,10 @@ private:
             one.close_connections(one.master());
         } else if (choice == 3) {
             one.restart(true, length, world_.random.between(1ms, 1s));
-        } else {
+        } else if (choice == 4) {
             one.refuses_side_keys_until = world_.now() + length;
+        } else {
+            one.moves_slots_until = world_.now() + length;
         }
     }
 

@@ -121,6 +121,10 @@ public:
         if (world_.now() < refuses_side_keys_until && std::ranges::any_of(sent.words, is_side_key)) {
             return reply::error("NOPERM this user has no permissions to access one of the keys used as arguments");
         }
+        // The link follows the redirections of a slot that moves, so claims only see this.
+        if (world_.now() < moves_slots_until && sent.script != nullptr && sent.words.at(2) != "1") {
+            return reply::error("TRYAGAIN Multiple keys request during rehashing of slot");
+        }
         at.scripts.insert(sent.script);
         reply answer = data_of(at).execute(std::vector<std::string_view>{sent.words.begin(), sent.words.end()});
         if (has_replica && &at == &master()) {
@@ -185,6 +189,7 @@ public:
     instant replicated_at{};   ///< the replica has all writes so far by then
     instant forgetful_until{}; ///< owners may not know yet that the master has lost their keys
     instant refuses_side_keys_until{};
+    instant moves_slots_until{};
 
 private:
     void crash(server& one) {

@@ -62,6 +62,9 @@ public:
 
     void open(const socket_address& to, std::unique_ptr<tls_filter> tls) {
         at_ = {.tls = std::move(tls)};
+        sa_family_t family = AF_UNSPEC;
+        to.copy(reinterpret_cast<char*>(&family), sizeof family, offsetof(sockaddr, sa_family));
+        at_.may_want_tls = !at_.tls && family != AF_UNIX;
         if (const auto made = begin_to_connect(to)) {
             at_.socket = *made;
             events_.interrupt();
@@ -110,6 +113,7 @@ private:
         std::uint64_t batch_begin = 0;
         std::uint64_t taken = 0;
         bool is_accepted = false;
+        bool may_want_tls = false; // plain TCP, and nothing has come yet
         bool is_full = false;
         bool is_cut = false; // writing has failed
         bool tls_may_speak = false;
@@ -176,10 +180,13 @@ private:
         const auto count = ::recv(at_.socket, octets.data(), octets.size(), 0);
         if (count > 0) {
             heard_at_ = now;
+            at_.may_want_tls = false;
             const std::string_view got{octets.data(), static_cast<std::size_t>(count)};
             at_.tls ? decrypt(got, now) : above_.received(got, now);
         } else if (count == 0 || errno != EAGAIN) {
-            close({errc::unreachable, count == 0 ? "the server closed the connection" : system_message(errno)});
+            std::string why = count == 0 ? "the server closed the connection" : system_message(errno);
+            why += at_.may_want_tls ? " (if this port is for TLS, use rediss://)" : "";
+            close({errc::unreachable, std::move(why)});
         }
     }
 
