@@ -18,7 +18,7 @@ namespace distlock {
 ///     distlock::redis_lock lock{redis, "orders:42"};
 ///
 /// Each command goes to the master of its first key, and follows MOVED and ASK. The keys of a multi_lock may be in
-/// different slots. Locks ride out failovers and slots that move; execute() returns TRYAGAIN and CLUSTERDOWN as replies.
+/// different slots. Locks ride out failovers and slots that move; execute() passes on TRYAGAIN and CLUSTERDOWN.
 class cluster_connection : public hiredis_connection {
 public:
     /// Takes the URLs of some nodes. The other nodes get the login of the first. No I/O. Throws errc::invalid_argument

@@ -189,7 +189,7 @@ TEST(Sentinels, ServeCopiesPoolsAndQuorums) {
     const redis_server master;
     const sentinel watcher{master.port(), 2};
     const std::array<redis_server, 2> others{redis_server{}, redis_server{}};
-    sentinel_connection first{{watcher.url()}, "mymaster", {.master = {.database = 3}}};
+    const sentinel_connection first{{watcher.url()}, "mymaster", {.master = {.database = 3}}};
     auto second = first.another();
     pool third{first};
     redis_lock owner{second, "k"};

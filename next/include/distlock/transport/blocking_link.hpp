@@ -31,8 +31,8 @@
 
 namespace distlock::transport {
 
-/// The link over a blocking_transport. Its commands run one after the other, outside the mutex: on a thread of the link's
-/// own, or in flush() on the caller's thread if the loop has none.
+/// The link over a blocking_transport. Its commands run one after the other, outside the mutex: on a thread of the
+/// link's own, or in flush() on the caller's thread if the loop has none.
 class blocking_link final : public engine::link, engine::loop::channel {
 public:
     /// Without a transport, all commands fail.

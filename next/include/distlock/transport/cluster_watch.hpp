@@ -149,7 +149,8 @@ private:
             return go_on(from, {errc::refused, from.server.address() + ": the node knows no master with slots"}, now);
         }
         const auto epoch = highest_epoch_in(from.source->epoch_reply().text());
-        if (epoch < epoch_ && now - (older_since_ = std::min(older_since_, now)) < older_maps_ignored_for) {
+        older_since_ = std::min(older_since_, now);
+        if (epoch < epoch_ && now - older_since_ < older_maps_ignored_for) {
             return go_on(from, {errc::unreachable, "the nodes that answer have an outdated slot map"}, now);
         }
         epoch_ = epoch;

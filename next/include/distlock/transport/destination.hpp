@@ -87,7 +87,7 @@ public:
         }
     }
 
-    /// Calls hiredis_options::credentials on another thread, and `then` under the loop's mutex. False if there is no thread.
+    /// Calls hiredis_options::credentials on another thread, and `then` under the loop's mutex. False without a thread.
     bool ask_for_credentials(std::function<void(const found_credentials&, time_point)> then) {
         return logins_.run([this, door = events_.its_door(), then = std::move(then), secret = server_.password] {
             found_credentials found;
