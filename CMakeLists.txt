@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 cmake_minimum_required(VERSION 4.4)
-project(distlock VERSION 0.1.0 DESCRIPTION "Locks that live in Redis, for C++20" LANGUAGES CXX)
+project(distlock VERSION 0.2.0 DESCRIPTION "Locks that live in Redis, for C++23" LANGUAGES CXX)
 
 set(oldest_GNU 16)
 set(oldest_Clang 22)
@@ -31,7 +31,7 @@ endif()
 # distlock::distlock is everything but the transport.
 add_library(distlock INTERFACE)
 add_library(distlock::distlock ALIAS distlock)
-target_compile_features(distlock INTERFACE cxx_std_20)
+target_compile_features(distlock INTERFACE cxx_std_23)
 target_link_libraries(distlock INTERFACE Threads::Threads)
 target_include_directories(distlock INTERFACE $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>)
 
@@ -62,8 +62,8 @@ if(DISTLOCK_BUILD_TESTS OR DISTLOCK_BUILD_BENCH OR DISTLOCK_BUILD_EXAMPLES)
     include(cmake/developer.cmake)
     distlock_can_build(examples "the examples" DISTLOCK_BUILD_EXAMPLES hiredis libhiredis-dev)
     distlock_can_build(benchmarks "the benchmarks" DISTLOCK_BUILD_BENCH
-                       hiredis libhiredis-dev GTest libgtest-dev benchmark libbenchmark-dev)
-    distlock_can_build(tests "the tests" DISTLOCK_BUILD_TESTS hiredis libhiredis-dev GTest libgtest-dev)
+                       hiredis libhiredis-dev GTest libgtest-dev OpenSSL libssl-dev benchmark libbenchmark-dev)
+    distlock_can_build(tests "the tests" DISTLOCK_BUILD_TESTS hiredis libhiredis-dev GTest libgtest-dev OpenSSL libssl-dev)
     if(examples)
         add_subdirectory(examples)
     endif()

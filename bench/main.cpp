@@ -1,153 +1,138 @@
 // SPDX-License-Identifier: MIT
-#include "benchmarks.hpp"
+//
+// Runs the rows that --benchmark_filter selects, and prints them as Markdown tables.
+#include "rig.hpp"
 
 #include <benchmark/benchmark.h>
+#include <sys/resource.h>
 
 #include <algorithm>
-#include <cstddef>
+#include <cmath>
 #include <cstdio>
 #include <exception>
-#include <string>
-#include <string_view>
-#include <vector>
+#include <format>
+#include <map>
+#include <print>
+#include <utility>
 
-#include <unistd.h>
-
+namespace distlock::bench {
 namespace {
 
-namespace column = distlock::bench::column;
+std::string table_of(const std::string& name) { return name.substr(0, name.rfind('/')); }
 
-struct heading {
-    std::string_view counter;
-    std::string_view text;
-    int decimals;
-};
+/// Google Benchmark sorts counters by name, so the order of the columns is kept here.
+std::vector<std::string>& columns_of(const std::string& table) {
+    static std::map<std::string, std::vector<std::string>> all;
+    return all[table];
+}
 
-constexpr heading headings[] = {
-    {column::per_second, "cycles/s", 0},
-    {column::time_to_raw, "time/raw", 2},
-    {column::time_to_redis_lock, "/redis_lock", 2},
-    {column::time_to_one_master, "/one master", 2},
-    {column::time_to_own_connection, "/own connection", 2},
-    {column::rounds, "rounds", 2},
-    {column::same_thread, "same thread %", 1},
-    {column::handoffs, "hand-offs/s", 0},
-    {column::handoffs_to_default, "/default", 2},
-    {column::handoff_p50, "p50 ms", 3},
-    {column::handoff_mean, "mean ms", 3},
-    {column::trips, "p50 trips", 1},
-    {column::first_trips, "first", 1},
-    {column::handoff_to_raw, "p50/raw", 2},
-    {column::handoff_p99, "p99 ms", 3},
-    {column::longest_wait, "longest wait ms", 0},
-    {column::commands, "commands", 2},
-    {column::kilobytes, "kB a waiter", 1},
-    {column::core_percent, "core %", 1},
-    {column::server_core_percent, "server %", 1},
-};
+void note_columns(const std::string& table, const figures& row) {
+    auto& columns = columns_of(table);
+    auto place = columns.begin();
+    for (const auto& each : row) {
+        const auto known = std::ranges::find(columns, each.column);
+        place = (known == columns.end() ? columns.insert(place, each.column) : known) + 1;
+    }
+}
 
-/// Prints all benchmarks in one table at the end. Until then, a terminal shows the name of the last one that has
-/// finished.
-class table : public benchmark::BenchmarkReporter {
+class tables final : public benchmark::BenchmarkReporter {
 public:
     bool ReportContext(const Context&) override { return true; }
 
     void ReportRuns(const std::vector<Run>& runs) override {
         for (const auto& run : runs) {
-            if (::isatty(STDERR_FILENO) != 0) {
-                std::fprintf(stderr, "\r\033[K%s", run.run_name.function_name.c_str());
+            if (run.repetitions > 1 && run.aggregate_name != "median") {
+                continue;
             }
-            rows_.push_back(row_of(run));
+            if (const auto table = table_of(run.run_name.function_name); table != table_) {
+                Finalize();
+                table_ = table;
+            }
+            rows_.push_back(run);
         }
     }
 
     void Finalize() override {
-        if (::isatty(STDERR_FILENO) != 0) {
-            std::fputs("\r\033[K", stderr);
-        }
         if (rows_.empty()) {
             return;
         }
-        std::vector<std::string> head{"benchmark"};
-        for (const auto& each : headings) {
-            head.emplace_back(each.text);
+        std::vector<std::string> lines(rows_.size() + 2, "|");
+        append(lines, table_, [&](const Run& row) { return row.run_name.function_name.substr(table_.size() + 1); });
+        for (const auto& column : columns_of(table_)) {
+            append(lines, column, [&](const Run& row) {
+                return row.counters.contains(column) ? rounded(row.counters.at(column)) : "";
+            });
         }
-        head.emplace_back("note");
-        rows_.insert(rows_.begin(), head);
-        std::vector<std::size_t> widths(head.size());
-        for (const auto& row : rows_) {
-            for (std::size_t i = 0; i < row.size(); ++i) {
-                widths[i] = std::max(widths[i], row[i].size());
-            }
+        for (const auto& line : lines) {
+            std::println("{}", line);
         }
-        for (const auto& row : rows_) {
-            print(row, widths);
-        }
-        std::puts(
-            "\ntime/raw: one cycle's time to that of SET NX PX and a compare-and-delete sent with hiredis alone, in "
-            "the same run; less is better. /redis_lock: to redis_lock's; /one master: to "
-            "the same lock's on one master; /own connection: to redis_lock's over a connection of its own\n"
-            "rounds: how often all masters were asked for the lock, for one acquisition\n"
-            "hand-offs: from one thread's unlock() to the next one's grant, while the last owner waits for "
-            "another's turn; /backoff: to the default policy's rate in the same run; more is better\n"
-            "p50 trips: p50 in round trips: a PING's p50 on the idle server; "
-            "first: the same on fresh connections\n"
-            "p50/raw: to a hand-off without a lock: RPUSH by one client, BLPOP and then SET by another, in the same "
-            "run; less is better\n"
-            "commands: what the server is asked for one cycle (contended: for one hand-off)\n"
-            "core %, server %: of one core, what this process and the server take");
+        std::println();
+        std::fflush(stdout);
+        rows_.clear();
     }
 
 private:
-    using cells = std::vector<std::string>;
+    static std::string rounded(double value) {
+        return std::format("{:.{}f}", value, std::abs(value) >= 100 ? 0 : std::abs(value) >= 10 ? 1 : 2);
+    }
 
-    static cells row_of(const Run& run) {
-        cells made{run.run_name.function_name};
-        for (const auto& each : headings) {
-            const auto found = run.counters.find(std::string{each.counter});
-            made.push_back(found == run.counters.end() ? "-" : number(found->second.value, each.decimals));
+    void append(std::vector<std::string>& lines, const std::string& head,
+                const std::function<std::string(const Run&)>& cell_of) const {
+        std::vector<std::string> cells{head, "---"};
+        for (const auto& row : rows_) {
+            cells.push_back(cell_of(row));
         }
-        made.push_back(run.report_label);
-        return made;
-    }
-
-    static std::string number(double value, int decimals) {
-        char text[64];
-        std::snprintf(text, sizeof text, "%.*f", decimals, value);
-        return text;
-    }
-
-    static void print(const cells& row, const std::vector<std::size_t>& widths) {
-        std::string line;
-        for (std::size_t i = 0; i < row.size(); ++i) {
-            const std::string gap(widths[i] - row[i].size(), ' ');
-            const bool is_text = i == 0 || i + 1 == row.size();
-            line += (i > 0 ? "  " : "") + (is_text ? row[i] + gap : gap + row[i]);
+        const auto width = std::ranges::max(cells, {}, &std::string::size).size();
+        for (std::size_t i = 0; i < lines.size(); ++i) {
+            lines[i] += std::format(" {:{}} |", cells[i], width);
         }
-        line.erase(line.find_last_not_of(' ') + 1);
-        std::puts(line.c_str());
     }
 
-    std::vector<cells> rows_;
+    std::string table_;
+    std::vector<Run> rows_;
 };
 
 } // namespace
 
+void add(const std::string& name, measurement measure) {
+    benchmark::RegisterBenchmark(name.c_str(), [name, measure = std::move(measure)](benchmark::State& state) {
+        for (const auto& each : masters()) {
+            each.connect_admin().flushall();
+        }
+        while (state.KeepRunning()) {
+            const figures row = measure();
+            note_columns(table_of(name), row);
+            for (const auto& [column, value] : row) {
+                state.counters[column] = value;
+            }
+        }
+    })->Iterations(1);
+}
+
+} // namespace distlock::bench
+
 int main(int argc, char** argv) try {
+    using namespace distlock::bench;
     benchmark::Initialize(&argc, argv);
     if (benchmark::ReportUnrecognizedArguments(argc, argv)) {
-        return 1;
+        return 2;
     }
-    distlock::bench::register_uncontended();
-    distlock::bench::register_contended();
-    distlock::bench::register_renewal();
-    distlock::bench::register_quorum();
-    distlock::bench::register_shared();
-    distlock::bench::register_asio();
-    table out;
-    benchmark::RunSpecifiedBenchmarks(&out);
-    return 0;
-} catch (const std::exception& trouble) {
-    std::fprintf(stderr, "%s\n", trouble.what());
+    if (rlimit files{}; ::getrlimit(RLIMIT_NOFILE, &files) == 0) { // 256 pools need more than the usual 1,024
+        files.rlim_cur = files.rlim_max;
+        ::setrlimit(RLIMIT_NOFILE, &files);
+    }
+
+    add_free();
+    add_threads();
+    add_turns();
+    add_policies();
+    add_scale();
+    if (benchmark::GetBenchmarkFilter().contains("picture")) {
+        add_picture();
+    }
+    tables reporter;
+    return benchmark::RunSpecifiedBenchmarks(&reporter) == 0 ? 2 : 0;
+} catch (const std::exception& error) {
+    std::println(stderr, "benchmarks: {}", error.what());
     return 1;
 }

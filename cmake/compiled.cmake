@@ -13,7 +13,7 @@ if(NOT TARGET distlock::libhiredis)
     set(distlock_advice $<BUILD_INTERFACE:$<$<NOT:${distlock_is_ours}>:${distlock_no_hiredis}>>)
 endif()
 
-# distlock::compiled is <distlock/compiled.hpp>, which shortens the compile time of C++20 programs.
+# distlock::compiled is <distlock/compiled.hpp>, which shortens the compile time of C++23 programs.
 add_library(distlock_compiled STATIC EXCLUDE_FROM_ALL ${distlock_include}/distlock/compiled.cpp)
 add_library(distlock::compiled ALIAS distlock_compiled)
 set_target_properties(distlock_compiled PROPERTIES POSITION_INDEPENDENT_CODE ON CXX_SCAN_FOR_MODULES OFF)
@@ -34,7 +34,7 @@ set_target_properties(distlock_mutex PROPERTIES EXPORT_NAME mutex OUTPUT_NAME di
                                                 CXX_VISIBILITY_PRESET hidden VISIBILITY_INLINES_HIDDEN ON CXX_SCAN_FOR_MODULES OFF)
 target_compile_features(distlock_mutex INTERFACE cxx_std_11)
 # The options of a source file come last, behind any -std= of the project.
-set_property(SOURCE ${distlock_include}/distlock/mutex.cpp APPEND PROPERTY COMPILE_OPTIONS ${CMAKE_CXX20_STANDARD_COMPILE_OPTION})
+set_property(SOURCE ${distlock_include}/distlock/mutex.cpp APPEND PROPERTY COMPILE_OPTIONS ${CMAKE_CXX23_STANDARD_COMPILE_OPTION})
 target_include_directories(distlock_mutex PUBLIC $<BUILD_INTERFACE:${distlock_include}>)
 target_link_libraries(distlock_mutex PRIVATE distlock::distlock ${distlock_libhiredis} $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>
                                      INTERFACE ${distlock_advice})

@@ -45,7 +45,7 @@ install_tools() {
 # The compiler and CMake are not among them, because Debian 12's are too old. CMakeLists.txt checks their versions.
 build_tools=(ninja-build pkg-config libhiredis-dev)
 
-# configure <build folder> <cmake argument>...: the project in the folder $project, by default the top one
+# configure <build folder> <cmake argument>...
 configure() {
     local build=$1 generator=()
     shift
@@ -53,7 +53,7 @@ configure() {
     if command -v ninja >/dev/null && [[ ! -e $build/CMakeCache.txt ]]; then
         generator=(-G Ninja)
     fi
-    cmake -S "${project:-$root}" -B "$build" "${generator[@]}" "$@" >&2
+    cmake -S "$root" -B "$build" "${generator[@]}" "$@" >&2
 }
 
 # build <build folder> <target>...

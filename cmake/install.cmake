@@ -9,7 +9,8 @@ set(package_dir share/cmake/distlock)
 install(TARGETS distlock EXPORT distlock-targets INCLUDES DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 install(TARGETS distlock_hiredis distlock_openssl EXPORT distlock-targets)
 install(DIRECTORY include/distlock DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}
-        FILES_MATCHING PATTERN *.hpp PATTERN *.cpp PATTERN *.md) # the headers refer to the manual's pages
+        FILES_MATCHING PATTERN *.hpp PATTERN *.cpp)
+install(DIRECTORY examples/docs/ DESTINATION share/doc/libdistlock-dev)
 install(EXPORT distlock-targets NAMESPACE distlock:: DESTINATION ${package_dir})
 export(EXPORT distlock-targets NAMESPACE distlock::) # a parent project's export(EXPORT) needs that
 

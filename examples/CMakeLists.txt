@@ -7,8 +7,19 @@
 set(asio_server_targets distlock_asio)
 set(fenced_table_packages SQLite3 libsqlite3-dev)
 set(fenced_table_targets SQLite3::SQLite3)
+set(seckill_packages CLI11 libcli11-dev)
+set(seckill_targets CLI11::CLI11)
 set(with_lock_packages CLI11 libcli11-dev)
 set(with_lock_targets CLI11::CLI11)
+
+# These only use a pool and a redis_lock, so they share one build of those, which saves most of their compile time.
+add_library(distlock_compiled_once INTERFACE)
+target_compile_options(distlock_compiled_once INTERFACE "SHELL:-include distlock/compiled.hpp")
+target_link_libraries(distlock_compiled_once INTERFACE distlock::compiled)
+target_compile_options(distlock_compiled PRIVATE $<TARGET_PROPERTY:distlock_developer,INTERFACE_COMPILE_OPTIONS>)
+foreach(name IN ITEMS cron fenced_table hello leader prometheus)
+    list(APPEND ${name}_targets distlock_compiled_once)
+endforeach()
 
 set(DISTLOCK_EXAMPLES "." CACHE STRING "Which examples to build: a regular expression for their names")
 
@@ -47,6 +58,7 @@ if(TARGET with_lock)
         message(FATAL_ERROR "with_lock cannot be built in the source folder, where a folder has its name. "
                             "Delete CMakeCache.txt, and run: cmake -B build")
     endif()
+    set_target_properties(with_lock PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
     # cmake --install build --component with_lock
     install(TARGETS with_lock RUNTIME DESTINATION bin COMPONENT with_lock EXCLUDE_FROM_ALL)
     target_compile_definitions(with_lock PRIVATE WITH_LOCK_VERSION="${PROJECT_VERSION}")

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: MIT
 //
-// Makes a lock over a redisContext that the program already has, and goes on using the context for the program's own commands.
-// Usage: borrowed_context [socket path]; without it the server at 127.0.0.1:6379.
-#include <distlock/hiredis.hpp>
+// Makes a lock over a redisContext that the program already has, and goes on using the context for the program's own
+// commands. Usage: borrowed_context [socket path]; without it the server at 127.0.0.1:6379.
+#include <distlock/hiredis_ref.hpp>
 #include <distlock/redis_lock.hpp>
 
 #include <hiredis/hiredis.h>
 
+#include <chrono>
 #include <iostream>
 #include <memory>
 #include <mutex>
@@ -25,12 +26,6 @@ long long integer(redisContext& context, const char* command) {
     return answer && answer->type == REDIS_REPLY_INTEGER ? answer->integer : -1;
 }
 
-/// Connects a broken context again. Returns true if the server answers within five seconds.
-bool reconnect(redisContext& context) {
-    return redisReconnect(&context) == REDIS_OK && redisSetTimeout(&context, {5, 0}) == REDIS_OK &&
-           integer(context, "EXISTS orders:42") >= 0;
-}
-
 } // namespace
 
 int main(int argc, char** argv) try {
@@ -40,27 +35,25 @@ int main(int argc, char** argv) try {
         std::cerr << "no connection: " << (context ? context->errstr : "out of memory") << '\n';
         return 1;
     }
-    distlock::hiredis_ref borrowed{context.get()}; // does not close the context
-    distlock::redis_lock lock{borrowed, "orders:42"};
+    distlock::hiredis_ref borrowed{context.get()};    // does not close the context
+    distlock::redis_lock lock{borrowed, "orders:42"}; // a lease of 30 s: without a watchdog nothing renews it
 
-    bool has_failed = false;
     try {
         const std::lock_guard guard{lock};
         std::cout << "locked; keys there: " << integer(*context, "EXISTS orders:42") << '\n';
     } catch (const std::system_error& trouble) {
         std::cerr << trouble.what() << '\n';
-        has_failed = true;
-    }
-    // An attempt or a release without an answer breaks the context, and may leave the key taken. The lock's destructor frees it, but only over a
-    // context that works.
-    if (context->err != 0) {
-        std::cerr << "connecting again after: " << context->errstr << '\n';
-        has_failed = true;
-        if (reconnect(*context)) {
-            borrowed.reset(context.get());
+        if (context->err == 0) {
+            return 1;
         }
     }
-    if (has_failed) {
+    // An attempt or a release without an answer breaks the context, and may leave the key taken.
+    if (context->err != 0) {
+        std::cerr << "connecting again after: " << context->errstr << '\n';
+        if (redisReconnect(context.get()) == REDIS_OK) {
+            borrowed.reset(context.get());
+            borrowed.flush(std::chrono::seconds{5});
+        }
         return 1;
     }
     std::cout << "unlocked; keys there: " << integer(*context, "EXISTS orders:42") << '\n';

@@ -6,6 +6,7 @@
 #include <array>
 #include <charconv>
 #include <chrono>
+#include <cmath>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -13,7 +14,7 @@
 #include <system_error>
 #include <utility>
 
-/// Command-line options that take a duration with a unit: 500ms, 10s, 2min, 1h.
+/// Command-line options that take a duration: 500ms, 10s, 2min, 1h. A bare number is seconds, as for flock(1).
 namespace duration_option {
 
 using std::chrono::milliseconds;
@@ -22,17 +23,17 @@ using std::chrono::milliseconds;
 inline constexpr std::array<std::pair<std::string_view, std::int64_t>, 4> units{
     {{"h", 3'600'000}, {"min", 60'000}, {"s", 1000}, {"ms", 1}}};
 
-/// Reads a duration, and returns nothing if the text is not one. A zero needs no unit.
+/// Reads a duration, rounded to milliseconds, and returns nothing if the text is not one.
 inline std::optional<milliseconds> read(std::string_view text) {
-    std::int64_t number = 0;
-    const auto [rest, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+    constexpr double longest = 1e15; // a double holds every millisecond up to here
+    double number = 0;
+    const auto [rest, error] =
+        std::from_chars(text.data(), text.data() + text.size(), number, std::chars_format::fixed);
     const auto name = text.substr(static_cast<std::size_t>(rest - text.data()));
-    if (error == std::errc{} && number == 0 && name.empty()) {
-        return milliseconds{0};
-    }
     for (const auto& [unit, length] : units) {
-        if (error == std::errc{} && name == unit && number >= 0 && number <= milliseconds::max().count() / length) {
-            return milliseconds{number * length};
+        const double time = number * static_cast<double>(length);
+        if (error == std::errc{} && (name.empty() ? "s" : name) == unit && time >= 0 && time <= longest) {
+            return milliseconds{std::llround(time)};
         }
     }
     return std::nullopt;

@@ -5,7 +5,7 @@
 //
 //   fenced_table REDIS-URL DATABASE          checks reads and writes: the late write is refused, nothing is lost
 //   fenced_table REDIS-URL DATABASE writes   checks writes only: an update is lost
-#include <distlock/hiredis.hpp>
+#include <distlock/pool.hpp>
 #include <distlock/redis_lock.hpp>
 
 #include <sqlite3.h>
@@ -88,10 +88,9 @@ int main(int argc, char** argv) try {
         return reads_are_checked ? table.read(fence) : std::optional{table.balance()};
     };
 
-    distlock::hiredis_connection first_redis{argv[1]};
-    distlock::hiredis_connection second_redis{argv[1]};
-    distlock::redis_lock first{first_redis, "account:1", {.ttl = 200ms, .fenced = true}};
-    distlock::redis_lock second{second_redis, "account:1", {.ttl = 10s, .fenced = true}};
+    distlock::pool redis{argv[1]};
+    distlock::redis_lock first{redis, "account:1", {.ttl = 500ms, .fenced = true}}; // with a ttl it is not renewed
+    distlock::redis_lock second{redis, "account:1", {.fenced = true}};
 
     first.lock();
     const auto old = read(first.fence());

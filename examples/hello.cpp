@@ -9,7 +9,7 @@ int main() try {
     distlock::pool redis{"redis://127.0.0.1:6379"}; // one for the whole program
     distlock::redis_lock lock{redis, "orders:42"};
 
-    std::lock_guard guard{lock}; // waits for the lock, and releases it at the end of the scope
+    const std::lock_guard guard{lock}; // waits in line, and keeps the lock until the end of the scope
     std::cout << "only one process on any machine is here at a time\n";
 } catch (const std::exception& error) {
     std::cerr << error.what() << '\n'; // names the lock, the server and the reason

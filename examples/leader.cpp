@@ -2,13 +2,14 @@
 //
 // leader [URL]: start any number of these programs, and one becomes the leader. When it ends or loses its lease,
 // another one takes over.
-#include <distlock/distlock.hpp>
 #include <distlock/pool.hpp>
+#include <distlock/redis_lock.hpp>
+#include <distlock/while_held.hpp>
 
 #include <chrono>
 #include <csignal>
 #include <iostream>
-#include <system_error>
+#include <stop_token>
 #include <thread>
 
 void lead(const std::stop_token& over) {
@@ -24,27 +25,19 @@ int main(int argc, char** argv) try {
     sigaddset(&ends, SIGTERM);
     sigaddset(&ends, SIGINT);
     pthread_sigmask(SIG_BLOCK, &ends, nullptr); // in every thread, so that sigwait() gets them
-    std::stop_source stop;
-    std::thread{[=, which = 0]() mutable {
+    const std::stop_source stop;
+    std::thread{[ends, source = stop, which = 0]() mutable {
         sigwait(&ends, &which);
-        stop.request_stop();
+        source.request_stop();
     }}.detach();
 
     distlock::pool redis{argc > 1 ? argv[1] : "redis://127.0.0.1:6379"};
-    distlock::watchdog watchdog{redis};
-    distlock::redis_lock lock{redis, "leader", {.watchdog = &watchdog, .give_up_after = distlock::unlimited}};
+    distlock::redis_lock lock{redis, "leader"};
     while (!stop.stop_requested()) {
         distlock::while_held(lock, stop.get_token(), lead);
     }
-    // If the server is away just now, nobody would repeat the release, and the next leader would have to wait for the ttl.
-    const auto enough = std::chrono::steady_clock::now() + std::chrono::seconds{5};
-    std::error_code ec;
-    for (lock.release(ec); ec && ec != distlock::errc::not_held; lock.release(ec)) {
-        if (std::chrono::steady_clock::now() >= enough) {
-            throw std::system_error{ec, "release " + lock.last_error()};
-        }
-        std::this_thread::sleep_for(std::chrono::milliseconds{100});
-    }
+    // If the server is away just now, the next leader should not have to wait for the end of our lease.
+    return redis.flush(std::chrono::seconds{5}) ? 0 : 1;
 } catch (const std::exception& trouble) {
     std::cerr << trouble.what() << '\n';
     return 1;

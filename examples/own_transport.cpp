@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: MIT
 //
-// How to write a transport of your own: the locks work over any class that models distlock::connection. This one reads and writes
-// through hiredis, so it could also use TLS, for example: see connect(). Usage: own_transport [port]; the server is on this machine.
-// Over a real network, also have the server close a connection that you give up: see connection.hpp.
+// How to write a transport of your own: the locks work over any class that models distlock::connection. This one reads
+// and writes through hiredis, so it could also use TLS, for example: see connect(). Usage: own_transport [port]; the
+// server is on this machine.
 #include <distlock/redis_lock.hpp>
 
 #include <hiredis/hiredis.h>
@@ -99,8 +99,7 @@ public:
         return converted(*std::unique_ptr<redisReply, freed>{static_cast<redisReply*>(answer)});
     }
 
-    void drop() { context_.reset(); }             // optional: a lock leaves a server that has become a replica
-    const void* unshared() const { return this; } // optional: a lock refuses a watchdog on its own connection
+    void drop() { context_.reset(); } // optional: a lock leaves a server that has become a replica
 
 private:
     bool connect(lease_clock::time_point deadline) {

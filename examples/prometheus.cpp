@@ -2,7 +2,7 @@
 //
 // An observer that counts events for Prometheus. The program locks a few times and prints the counters (text format,
 // https://prometheus.io/docs/instrumenting/exposition_formats/).
-#include <distlock/hiredis.hpp>
+#include <distlock/pool.hpp>
 #include <distlock/redis_lock.hpp>
 
 #include <chrono>
@@ -14,11 +14,10 @@
 #include <ostream>
 #include <string>
 #include <string_view>
-#include <utility>
 
 namespace {
 
-/// Locks and watchdogs call it from any thread. Each key gets its own time series, so use it for a small number of keys.
+/// Locks call it from any thread. Each key gets its own time series, so use it for a small number of keys.
 class prometheus final : public distlock::observer {
 public:
     void acquired(std::string_view key, duration waited, std::uint64_t attempts) override {
@@ -73,12 +72,10 @@ private:
 } // namespace
 
 int main(int argc, char** argv) try {
-    const std::string url = argc > 1 ? argv[1] : "redis://127.0.0.1:6379";
     prometheus counts;
-    distlock::hiredis_connection redis{url};
-    distlock::hiredis_connection other_redis{url};
+    distlock::pool redis{argc > 1 ? argv[1] : "redis://127.0.0.1:6379"};
     distlock::redis_lock lock{redis, "orders:\"42\"", {.observe = &counts}};
-    distlock::redis_lock other{other_redis, "orders:\"42\"", {.observe = &counts}};
+    distlock::redis_lock other{redis, "orders:\"42\"", {.observe = &counts}};
     for (int i = 0; i < 3; ++i) {
         lock.lock();
         if (other.try_lock()) {

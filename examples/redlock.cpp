@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: MIT
 //
-// A lock that survives the failure of a server: it uses three masters that are independent of each other, or as many as you name.
+// A lock that survives the failure of a server: it uses three masters that are independent of each other, or as many as
+// you name.
 //
 //     redlock redis://a:6379 redis://b:6379 redis://c:6379
 #include <distlock/hiredis.hpp>
 #include <distlock/redlock.hpp>
-#include <distlock/watchdog.hpp>
 
 #include <iostream>
 #include <mutex>
@@ -21,9 +21,7 @@ int main(int argc, char** argv) try {
     const std::vector<std::string> urls{argv + 1, argv + argc};
 
     distlock::quorum<distlock::hiredis_connection> masters{urls};
-    distlock::watchdog watchdog{masters}; // renews over the same connections, with the same patience
-    distlock::redlock lock{
-        masters, "orders:42", {.ttl = 10s, .fenced = true, .watchdog = &watchdog, .give_up_after = 2s}};
+    distlock::redlock lock{masters, "orders:42", {.fenced = true, .give_up_after = 2s}};
 
     const std::lock_guard guard{lock};
     std::cout << "order 42 is ours, by " << masters.needed() << " of " << masters.size() << " masters, under number "

@@ -44,7 +44,7 @@ class RedisLock(Ours):
 
 
 class RedMutex(Ours):
-    """redis-plus-plus has no package in Debian 12. If CMake finds it (CMAKE_PREFIX_PATH), native.cpp has this lock too."""
+    """Debian 12 has no redis-plus-plus. If CMake finds it (CMAKE_PREFIX_PATH), native.cpp has this lock too."""
 
     name = "redis-plus-plus's RedMutex"
     make = "make_red_mutex"
@@ -219,4 +219,5 @@ def native():
     return ctypes.CDLL(os.environ["DISTLOCK_PEERS"])
 
 
-LOCKS = [RedisLock, SetnxDel, SetnxExpire, Getset, SetNxPx, SetNxPxOften, RedMutex, RedisPy, Postgres, Memcached, ZooKeeper]
+LOCKS = [RedisLock, SetnxDel, SetnxExpire, Getset, SetNxPx, SetNxPxOften, RedMutex, RedisPy, Postgres,
+         Memcached, ZooKeeper]

@@ -29,8 +29,10 @@ class Worker:
     """A process of worker.py."""
 
     def __init__(self, kind, address, key, **environment):
-        command = [sys.executable, "-B", os.path.join(os.path.dirname(__file__), "worker.py"), kind.name, address, key, str(LEASE)]
-        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=os.environ | environment)
+        worker = os.path.join(os.path.dirname(__file__), "worker.py")
+        command = [sys.executable, "-B", worker, kind.name, address, key, str(LEASE)]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                        env=os.environ | environment)
 
     def tell(self, *order):
         self.process.stdin.write((" ".join(map(str, order)) + "\n").encode())
@@ -150,13 +152,14 @@ def row(kind, folder, unpacked):
     if not kind.is_there():
         raise Missing(kind.package)
     with SERVERS[kind.server](folder, unpacked) as address:
-        return [kind.name, free_cycle(kind, address), *hand_off(kind, address, folder), *in_a_loop(kind, address), killed_at_worst(kind, address),
-                paused_holder(kind, address), fast_clock(kind, address, folder)]
+        return [kind.name, free_cycle(kind, address), *hand_off(kind, address, folder), *in_a_loop(kind, address),
+                killed_at_worst(kind, address), paused_holder(kind, address), fast_clock(kind, address, folder)]
 
 
 def main(unpacked, *names):
-    head = ["Lock", "Free cycle µs", "Hand-off ms", "Longest wait ms", "Least share in a loop", "Longest wait there ms",
-            "A killed holder blocks others for", "A holder pauses past its lease", "A waiter's clock is a minute fast"]
+    head = ["Lock", "Free cycle µs", "Hand-off ms", "Longest wait ms", "Least share in a loop",
+            "Longest wait there ms", "A killed holder blocks others for", "A holder pauses past its lease",
+            "A waiter's clock is a minute fast"]
     rows, skipped = [head, ["---"] * len(head)], []
     for kind in LOCKS:
         if names and kind.name not in names:

@@ -2,8 +2,8 @@
 //
 // The functions that locks.py calls: our locks, and hiredis for the recipes that consist of a few commands. This way
 // all of them have the same Python overhead. Any error ends the process with the exception's message.
-#include "distlock/hiredis.hpp"
-#include "distlock/redis_lock.hpp"
+#include <distlock/pool.hpp>
+#include <distlock/redis_lock.hpp>
 
 #include <hiredis/hiredis.h>
 #ifdef DISTLOCK_HAS_RED_MUTEX
@@ -36,7 +36,7 @@ public:
     bool release() override { return lock_.release() == distlock::release_outcome::released; }
 
 private:
-    distlock::hiredis_connection redis_;
+    distlock::pool<> redis_;
     Lock lock_;
 };
 
@@ -85,7 +85,7 @@ std::optional<std::string> ask(redisContext* redis, int count, const char** word
 extern "C" {
 
 any_lock* make_redis_lock(const char* url, const char* key, long long ttl_ms) noexcept {
-    return std::make_unique<ours<distlock::redis_lock<distlock::hiredis_connection>>>(url, key, ttl_ms).release();
+    return std::make_unique<ours<distlock::redis_lock<distlock::pool<>>>>(url, key, ttl_ms).release();
 }
 
 #ifdef DISTLOCK_HAS_RED_MUTEX

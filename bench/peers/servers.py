@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""The servers: each runs in a folder of its own, on a Unix socket where it can, and ends with the `with` block that started it."""
+"""The servers. Each runs in a folder of its own, on a Unix socket where it can, and ends with its `with` block."""
 
 import contextlib
 import getpass
@@ -70,8 +70,8 @@ def postgres(folder, unpacked):
     if user:
         shutil.chown(folder, "nobody")
     data = f"{folder}/data"
-    subprocess.run([program("initdb", "postgresql", unpacked), "-D", data, "-U", "bench", "--auth=trust", "--locale=C", "--no-sync"],
-                   check=True, stdout=subprocess.DEVNULL, cwd=folder, **user)
+    subprocess.run([program("initdb", "postgresql", unpacked), "-D", data, "-U", "bench", "--auth=trust",
+                    "--locale=C", "--no-sync"], check=True, stdout=subprocess.DEVNULL, cwd=folder, **user)
     command = [program("postgres", "postgresql", unpacked), "-D", data, "-k", folder, "-c", "listen_addresses="]
     with running(command, folder, f"{folder}/.s.PGSQL.5432", cwd=folder, **user):
         yield folder
@@ -85,9 +85,10 @@ def zookeeper(folder, _):
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
     pathlib.Path(folder, "zoo.cfg").write_text(
-        f"clientPortAddress=127.0.0.1\nclientPort={port}\ndataDir={folder}/data\ntickTime=500\nadmin.enableServer=false\n")
-    command = [program("java", "default-jre-headless", ""), "-cp", jar, "org.apache.zookeeper.server.ZooKeeperServerMain",
-               f"{folder}/zoo.cfg"]
+        f"clientPortAddress=127.0.0.1\nclientPort={port}\ndataDir={folder}/data\n"
+        "tickTime=500\nadmin.enableServer=false\n")
+    command = [program("java", "default-jre-headless", ""), "-cp", jar,
+               "org.apache.zookeeper.server.ZooKeeperServerMain", f"{folder}/zoo.cfg"]
     with running(command, folder, port):
         yield f"127.0.0.1:{port}"
 

@@ -92,7 +92,8 @@ def die_after_first_command():
 
 name, address, key, lease = sys.argv[1:]
 lock = next(each for each in LOCKS if each.name == name)(address, key, int(lease))
-orders = {"cycle": cycle, "take_turns": take_turns, "loop": loop, "lock": lock_now, "unlock": lambda: lock.unlock(), "die": die_after_first_command}
+orders = {"cycle": cycle, "take_turns": take_turns, "loop": loop, "lock": lock_now, "unlock": lambda: lock.unlock(),
+          "die": die_after_first_command}
 print(json.dumps("ready"), flush=True)
 for line in sys.stdin:
     order, *arguments = line.split()

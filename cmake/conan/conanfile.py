@@ -11,7 +11,7 @@ from conan.tools.files import copy, load
 
 class Distlock(ConanFile):
     name = "distlock"
-    description = "Locks that live in Redis, for C++20"
+    description = "Locks that live in Redis, for C++23"
     license = "MIT"
     package_type = "header-library"
     settings = "os", "arch", "compiler", "build_type"
@@ -36,7 +36,7 @@ class Distlock(ConanFile):
             self.requires("openssl/[>=1.1 <4]", transitive_headers=True, transitive_libs=True)
 
     def validate(self):
-        check_min_cppstd(self, 20)
+        check_min_cppstd(self, 23)
 
     def package(self):
         copy(self, "include/*.?pp", self.source_folder, self.package_folder)

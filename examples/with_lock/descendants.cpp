@@ -52,8 +52,8 @@ std::multimap<pid_t, pid_t> children_by_parent() {
     return all;
 }
 
-/// The children that a process names in /proc/PID/task/TID/children (proc(5)). Nothing if the kernel has no such file, or if the mount option
-/// hidepid hides the process.
+/// The children that a process names in /proc/PID/task/TID/children (proc(5)). Nothing if the kernel has no such file,
+/// or if the mount option hidepid hides the process.
 std::optional<std::set<pid_t>> named_children(pid_t parent) {
     std::optional<std::set<pid_t>> children;
     std::error_code ec;
@@ -72,8 +72,9 @@ std::optional<std::set<pid_t>> named_children(pid_t parent) {
     return children;
 }
 
-/// `all` is only filled if there is no other way: with thousands of processes, that takes longer than a short lease has left.
-/// The hidden children of a hidden process are only found when it has ended and we have adopted them, so they may get KILL without TERM.
+/// `all` is only filled if there is no other way: with thousands of processes, that takes longer than a short lease has
+/// left. The hidden children of a hidden process are only found when it has ended and we have adopted them, so they may
+/// get KILL without TERM.
 std::set<pid_t> children_of(pid_t parent, std::multimap<pid_t, pid_t>& all) {
     if (auto named = named_children(parent)) {
         return std::move(*named);
@@ -88,7 +89,8 @@ std::set<pid_t> children_of(pid_t parent, std::multimap<pid_t, pid_t>& all) {
     return children;
 }
 
-/// The file name of a process's program; empty if it is unknown. proc(5): " (deleted)" is added if the file has been removed or replaced.
+/// The file name of a process's program; empty if it is unknown. proc(5): " (deleted)" is added if the file has been
+/// removed or replaced.
 std::string program_of(pid_t process) {
     std::error_code ec;
     const auto name =

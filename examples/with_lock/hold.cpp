@@ -3,13 +3,15 @@
 
 #include "complain.hpp"
 #include "exit_code.hpp"
-#include "keep_trying.hpp"
 #include "server.hpp"
 #include "signal_relay.hpp"
 #include "supervisor.hpp"
 #include "terminal.hpp"
 
-#include <distlock/distlock.hpp>
+#include <distlock/inspect.hpp>
+#include <distlock/read_write_lock.hpp>
+#include <distlock/redis_lock.hpp>
+#include <distlock/semaphore.hpp>
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -19,16 +21,20 @@
 #include <chrono>
 #include <csignal>
 #include <cstdlib>
-#include <iostream>
 #include <optional>
 #include <stop_token>
 #include <string>
 #include <system_error>
+#include <thread>
 
 namespace with_lock {
 namespace {
 
 using namespace std::chrono_literals;
+using distlock::errc, distlock::hiredis_connection, distlock::lease_clock, distlock::release_outcome;
+
+/// How long one call, and the release, go on without an answer.
+constexpr auto patience = 10s;
 
 /// The owner label, which --inspect shows.
 std::string host_and_process() {
@@ -38,14 +44,12 @@ std::string host_and_process() {
 }
 
 /// Takes the reader's side of a read_write_lock.
-template <class Conn>
-struct reader : distlock::read_write_lock<Conn> {
-    using distlock::read_write_lock<Conn>::read_write_lock;
+struct reader : distlock::read_write_lock<hiredis_connection> {
+    using read_write_lock::read_write_lock;
 
-    void lock(const std::stop_token& stop) { this->lock_shared(stop); }
-    bool try_lock(const std::stop_token& stop) { return this->try_lock_shared(stop); }
-    bool try_lock_for(std::chrono::milliseconds wait, const std::stop_token& stop, std::error_code& ec) {
-        return this->try_lock_shared_for(wait, stop, ec);
+    void lock(const std::stop_token& stop, std::error_code& ec) { lock_shared(stop, ec); }
+    bool try_lock_for(duration wait, const std::stop_token& stop, std::error_code& ec) {
+        return try_lock_shared_for(wait, stop, ec);
     }
 };
 
@@ -55,7 +59,8 @@ bool is_nested(const options& chosen) {
     return around != nullptr && around == chosen.key;
 }
 
-/// If stdin, stdout or stderr is closed, a socket would get its number, and then our messages. The command still finds them closed.
+/// If stdin, stdout or stderr is closed, a socket would get its number, and then our messages. The command still finds
+/// them closed.
 void reserve_standard_streams() {
     int placeholder = 0;
     do {
@@ -64,153 +69,123 @@ void reserve_standard_streams() {
     ::close(placeholder);
 }
 
-/// Returns false if another owner has kept the lock.
+/// A key that never expires is somebody's data, so waiting longer does not help.
+bool is_endless(hiredis_connection& redis, const options& chosen) {
+    std::error_code ec;
+    const auto holder = distlock::inspect(redis, chosen.key, ec);
+    return holder && !holder->remaining;
+}
+
+/// Returns false if another owner has kept the lock. Outlasts outages, unless the server has never answered.
 template <class Lock>
-bool acquire(Lock& lock, const options& chosen, const std::stop_token& stop) {
-    // Each would wait for the other. So would two readers, if a writer has got in line between them.
-    if (is_nested(chosen) && chosen.wait != 0ms) {
+bool acquire(Lock& lock, hiredis_connection& redis, const options& chosen, const std::stop_token& stop) {
+    const auto first_answer_by = lease_clock::now() + chosen.wait.value_or(patience);
+    const auto deadline = chosen.wait ? first_answer_by : lease_clock::time_point::max();
+    for (bool has_answered = false;;) {
+        const auto began = lease_clock::now();
         std::error_code ec;
-        if (lock.try_lock_for(0ms, stop, ec)) {
-            return true;
+        bool is_ours = true;
+        if (has_answered && !chosen.wait) {
+            lock.lock(stop, ec);
+        } else { // at first a single try, which waits for a server that stalls, however short --wait is
+            is_ours = lock.try_lock_for(has_answered ? deadline - began : 0ns, stop, ec);
         }
-        if (!ec) {
+        const auto now = lease_clock::now();
+        // Each would wait for the other. So would two readers, if a writer has got in line between them.
+        if (!ec && !is_ours && !has_answered && chosen.wait != 0ms && is_nested(chosen)) {
             complain(chosen, "DISTLOCK_KEY says that a with_lock with the same key has started this one: if that still "
                              "runs and uses the same database, they may wait for ever");
         }
-    }
-    if (!chosen.wait) {
-        lock.lock(stop);
-        return true;
-    }
-    if (*chosen.wait > 0ms) {
-        const auto deadline = distlock::lease_clock::now() + *chosen.wait;
-        std::error_code ec;
-        const bool acquired = lock.try_lock_for(*chosen.wait, stop, ec);
-        if (!ec || stop.stop_requested()) {
-            return acquired;
+        if (!ec && (is_ours || now >= deadline)) {
+            return is_ours;
         }
-        if (distlock::lease_clock::now() < deadline) { // a try that finds the lock busy would pass for the whole wait
-            throw std::system_error{ec, "try_lock_for " + lock.last_error()};
+        has_answered = has_answered || !ec || ec == errc::refused;
+        if (ec) {
+            // Any other error that comes early, such as a wrong password, is final.
+            const bool is_outage = ec == errc::unreachable ||
+                                   (now - began >= patience && (ec != errc::refused || !is_endless(redis, chosen)));
+            if (!is_outage || now >= (has_answered ? deadline : first_answer_by)) {
+                throw std::system_error{ec, "lock " + lock.last_error()};
+            }
+            std::this_thread::sleep_for(100ms);
         }
     }
-    return lock.try_lock(stop); // waits longer for an answer: one that comes just after the deadline is no outage
 }
 
-/// A lease counts from before the connection was made. After an outage, too little of it may be left for the command to start.
+/// Returns nothing, after a warning, if the key may still be ours. Signals do not end it: a service that is stopped
+/// should not leave its lock taken.
 template <class Lock>
-void renew_late_grant(Lock& lock, const options& chosen, const std::stop_token& stop) {
-    keep_trying(lock.valid_until(), [&] {
-        std::error_code ec;
-        return lock.remaining() > chosen.ttl / 2 || stop.stop_requested() || lock.extend(ec) || !ec;
-    });
-}
-
-/// Returns nothing if the key may still be ours. Signals do not end it: a service that is stopped should not leave its lock taken.
-template <class Lock>
-std::optional<distlock::release_outcome> release(Lock& lock, const options& chosen) {
-    auto outcome = distlock::release_outcome::unknown;
-    // The key may outlast valid_until(), if the server has carried out a renewal whose answer was lost.
-    const bool is_over = keep_trying(distlock::lease_clock::now() + chosen.ttl, [&] {
-        std::error_code ec;
-        outcome = lock.release(ec);
-        return !ec;
-    });
-    return is_over ? std::optional{outcome} : std::nullopt;
-}
-
-/// Prints the latest error of a release, and what has become of the lock.
-template <class Lock>
-void report_trouble(const Lock& lock, bool may_stay_taken) {
-    // After a refused try, nobody can tell whether a later one has freed the key, or it has expired.
-    std::cerr << "with_lock: release " + lock.last_error() +
-                     (may_stay_taken ? ": the lock may stay taken until its ttl is over\n"
-                                     : ": the lease is over by now\n");
-}
-
-template <class Lock>
-void report(std::optional<distlock::release_outcome> outcome, const Lock& lock, const options& chosen) {
-    if (outcome == distlock::release_outcome::expired || outcome == distlock::release_outcome::taken) {
-        complain(chosen, "it was lost before the command ended: another one may have run meanwhile");
-    } else if (outcome != distlock::release_outcome::released) {
-        report_trouble(lock, !outcome);
+std::optional<release_outcome> release(Lock& lock, const hiredis_connection& redis) {
+    const auto deadline = lease_clock::now() + patience;
+    std::error_code ec;
+    const auto outcome = lock.release(ec); // it does not wait for a server that is down
+    if (!ec || ec == errc::not_held) {
+        return outcome;
     }
+    if (redis.flush(std::chrono::ceil<std::chrono::milliseconds>(deadline - lease_clock::now()))) {
+        return lock.last_release();
+    }
+    complain("release " + lock.last_error() + ": the lock may stay taken until its ttl is over");
+    return std::nullopt;
 }
 
-/// Called when only the undo is left to do. A suspension would leave the lock taken.
-void stay_awake() {
-    std::signal(SIGTSTP, SIG_IGN);
-    std::signal(SIGTTOU, SIG_IGN); // with "stty tostop", a message from the background brings it
-}
-
-/// An attempt whose answer was lost may have taken the lock. The connection undoes it, but only while this process lives. Only a second
-/// Ctrl-C ends the wait for that: a service that is stopped should not leave its lock taken.
-void undo_attempts(distlock::pool<>& redis, const options& chosen, const signal_relay& signals) {
-    using clock = distlock::lease_clock;
-    distlock::pool<>::borrower connection{redis};
-    const auto give_up_at = clock::now() + std::min(chosen.ttl, time_to_undo(redis.how().options()));
-    do {
-        clock::sleep_until(clock::now() + 100ms); // first, because the newest commands do not count
-        if (connection.settle_releases(clock::now() + 100ms)) {
+/// An attempt whose answer was lost may have taken the lock. The connection releases it, but only while this process
+/// lives. Only a second Ctrl-C ends the wait for that.
+void leave_the_line(const hiredis_connection& redis, const options& chosen, const signal_relay& signals) {
+    for (const auto deadline = lease_clock::now() + patience; !redis.flush(100ms);) {
+        if (lease_clock::now() >= deadline || signals.user_insists()) {
+            complain(chosen, "an attempt was not answered: the lock may stay taken until its ttl is over");
             return;
         }
-    } while (clock::now() < give_up_at && !signals.user_insists());
-    complain(chosen, "an earlier attempt was not answered: the lock may stay taken until its ttl is over");
+    }
 }
 
 /// Calls `use` with a lock of the chosen kind.
 template <class Use>
-auto with_lock_of_kind(distlock::pool<>& redis, const options& chosen, distlock::lock_options wanted, Use use) {
-    wanted.fenced = chosen.permits == 0;
-    return chosen.shared        ? use(reader<distlock::pool<>>{redis, chosen.key, wanted})
+auto with_lock_of_kind(hiredis_connection& redis, const options& chosen, std::chrono::milliseconds min_hold, Use use) {
+    const distlock::lock_options wanted{.ttl = chosen.ttl,
+                                        .fenced = chosen.permits == 0,
+                                        .owner = host_and_process(),
+                                        .min_hold = min_hold,
+                                        .watchdog = redis.watchdog(),
+                                        .give_up_after = patience};
+    return chosen.shared        ? use(reader{redis, chosen.key, wanted})
            : chosen.permits > 0 ? use(distlock::semaphore{redis, chosen.key, chosen.permits, wanted})
                                 : use(distlock::redis_lock{redis, chosen.key, wanted});
 }
 
 /// Releases a lease through a new lock object. `min_hold` counts from now.
-void release_token(distlock::pool<>& redis, const options& chosen, const std::string& token,
+void release_token(hiredis_connection& redis, const options& chosen, const std::string& token,
                    std::chrono::milliseconds min_hold) {
-    with_lock_of_kind(redis, chosen, {.ttl = chosen.ttl, .min_hold = min_hold}, [&](auto lock) {
-        bool is_ours = false;
-        const auto adopt_and_release = [&] {
-            std::error_code ec;
-            is_ours = is_ours || lock.adopt(token, ec);
-            if (is_ours) {
-                lock.release(ec);
-            }
-            return !ec;
-        };
-        if (!keep_trying(distlock::lease_clock::now() + chosen.ttl, adopt_and_release)) {
-            report_trouble(lock, true);
+    with_lock_of_kind(redis, chosen, min_hold, [&](auto lock) {
+        if (std::error_code ec; lock.adopt(token, ec)) {
+            release(lock, redis);
+        } else if (ec) {
+            complain("release " + lock.last_error() + ": the lock may stay taken until its ttl is over");
         }
     });
 }
 
+/// For a command that has not run: --min-hold does not count, because another machine may be able to run it.
 template <class Lock>
-int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervisor& command,
-             const signal_relay& signals) {
-    const auto stop = signals.stop_token();
-    bool acquired = false;
-    try {
-        acquired = acquire(lock, chosen, stop);
-    } catch (const std::system_error& trouble) {
-        if (!stop.stop_requested()) {
-            stay_awake();
-            complain(trouble); // first, because the undo may take long; if stderr blocks, the watchdog goes on with it
-            undo_attempts(redis, chosen, signals);
-            return exit_code::trouble;
-        }
+void release_unused(Lock& lock, hiredis_connection& redis, const options& chosen) {
+    if (const auto token = chosen.min_hold > 0ms ? lock.detach() : std::string{}; !token.empty()) {
+        release_token(redis, chosen, token, 0ms);
+    } else {
+        release(lock, redis);
     }
-    if (!acquired && stop.stop_requested()) {
-        stay_awake();
-        undo_attempts(redis, chosen, signals);
-        return command.wait(); // after a signal the supervisor has the exit code
+}
+
+/// Runs the command under a lock that is ours.
+template <class Lock>
+int run_command(Lock& lock, hiredis_connection& redis, const options& chosen, supervisor& command,
+                const std::stop_token& stop) {
+    // A lease counts from before it was asked for. After a stall, too little may be left for the command to start.
+    if (std::error_code ignored; lock.remaining() < chosen.ttl / 2) {
+        lock.extend(ignored);
     }
-    if (!acquired) {
-        return chosen.conflict_exit_code;
-    }
-    renew_late_grant(lock, chosen, stop);
     if (command.ends_within(0ms) && !stop.stop_requested()) {
-        release_token(redis, chosen, std::string{lock.token()}, 0ms);
+        release_unused(lock, redis, chosen);
         complain(chosen, "the process that watches over the command has ended, so the command is not started");
         return command.wait();
     }
@@ -230,20 +205,15 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     } while (!command.ends_within(pause()));
     const auto last = command.read_last_word();
     if (last == last_word::gave_up) {
-        const auto without_trouble = lock.last_error();
-        const auto outcome =
-            release(lock, chosen); // now, because the supervisor may not end for as long as stderr blocks
-        const int code = command.wait();
-        if (lock.last_error() != without_trouble) { // the renewals have probably failed for the same reason
-            report_trouble(lock, !outcome);
-        }
-        return code;
+        release(lock, redis); // first, because the supervisor may not end for as long as stderr blocks
+        return command.wait();
     }
     const auto release_and_report = [&] {
-        const bool is_overdue = distlock::lease_clock::now() >= lock.valid_until();
-        const auto outcome = release(lock, chosen);
-        if (!is_overdue) { // otherwise only the supervisor knows whether the command has ended in time
-            report(outcome, lock, chosen);
+        // If it is overdue, only the supervisor knows whether the command has ended in time.
+        const bool is_overdue = lease_clock::now() >= lock.valid_until();
+        const auto outcome = release(lock, redis);
+        if (!is_overdue && (outcome == release_outcome::expired || outcome == release_outcome::taken)) {
+            complain(chosen, "it was lost before the command ended: another one may have run meanwhile");
         }
     };
     const auto dismiss_supervisor = [&] {
@@ -252,14 +222,10 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
         return command.wait();
     };
     if (last == last_word::not_run) {
-        news.valid_until = distlock::lease_clock::time_point::max(); // a message that blocks needs no lock
+        news.valid_until = lease_clock::time_point::max(); // a message that blocks needs no lock
         news.was_not_run = true;
         command.tell(news);
-        if (chosen.min_hold > 0ms) { // another machine may be able to run it
-            release_token(redis, chosen, std::string{lock.token()}, 0ms);
-        } else {
-            release_and_report();
-        }
+        release_unused(lock, redis, chosen);
         return dismiss_supervisor();
     }
     if (last == last_word::ended) {
@@ -276,23 +242,47 @@ int run_with(Lock& lock, distlock::pool<>& redis, const options& chosen, supervi
     return code;
 }
 
+template <class Lock>
+int run_with(Lock& lock, hiredis_connection& redis, const options& chosen, supervisor& command,
+             const signal_relay& signals) {
+    const auto stop = signals.stop_token();
+    bool is_ours = false;
+    std::string trouble;
+    try {
+        is_ours = acquire(lock, redis, chosen, stop);
+    } catch (const std::system_error& error) {
+        trouble = error.what();
+    }
+    if (is_ours) {
+        return run_command(lock, redis, chosen, command, stop);
+    }
+    std::signal(SIGTSTP, SIG_IGN); // a suspension could leave the lock taken
+    std::signal(SIGTTOU, SIG_IGN); // with "stty tostop", a message from the background brings it
+    const bool was_signalled = stop.stop_requested();
+    if (!was_signalled && !trouble.empty()) {
+        complain(trouble);
+    }
+    leave_the_line(redis, chosen, signals);
+    // After a signal the supervisor has the exit code.
+    return was_signalled ? command.wait() : trouble.empty() ? chosen.conflict_exit_code : exit_code::trouble;
+}
+
 } // namespace
 
-int hold(const options& chosen) {
+int hold(options chosen) {
     std::signal(SIGCHLD, SIG_DFL); // while it is ignored, waitpid() returns no exit codes
     reserve_standard_streams();
-    auto redis = connections_for(chosen);
-    // For the supervisor, if this process is killed. It uses its copy of the pool, because the TLS key may not be readable twice.
-    const auto release_orphan = [&](const char* token, distlock::lease_clock::duration held) {
+    auto redis = connection_for(chosen);
+    chosen.address = redis.address();
+    // For the supervisor, if this process is killed. It uses its copy of `redis`: the TLS key may not be readable
+    // twice.
+    const auto release_orphan = [&](const char* token, lease_clock::duration held) {
         release_token(redis, chosen, token,
                       std::max(0ms, std::chrono::ceil<std::chrono::milliseconds>(chosen.min_hold - held)));
     };
     supervisor command{chosen, release_orphan}; // before there are threads
     const signal_relay signals{command};
-    distlock::watchdog watchdog{redis};
-    const distlock::lock_options wanted{
-        .ttl = chosen.ttl, .owner = host_and_process(), .min_hold = chosen.min_hold, .watchdog = &watchdog};
-    return with_lock_of_kind(redis, chosen, wanted,
+    return with_lock_of_kind(redis, chosen, chosen.min_hold,
                              [&](auto lock) { return run_with(lock, redis, chosen, command, signals); });
 }
 

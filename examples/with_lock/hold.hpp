@@ -6,6 +6,6 @@
 namespace with_lock {
 
 /// Takes the lock, runs the command while it is ours, and releases it. Returns the exit code.
-int hold(const options& chosen);
+int hold(options chosen);
 
 } // namespace with_lock

@@ -23,7 +23,7 @@ std::string harmless(std::string label) {
 } // namespace
 
 int inspect(const options& chosen) {
-    auto redis = connections_for(chosen);
+    auto redis = connection_for(chosen);
     const auto holder = distlock::inspect(redis, chosen.key);
     if (!holder) {
         std::cout << "free\n";

@@ -22,7 +22,7 @@ int run(int argc, char** argv) {
     try {
         return line.chosen->inspect ? with_lock::inspect(*line.chosen) : with_lock::hold(*line.chosen);
     } catch (const std::exception& trouble) {
-        with_lock::complain(trouble);
+        with_lock::complain(trouble.what());
         return with_lock::exit_code::trouble;
     }
 }
@@ -32,7 +32,7 @@ int run(int argc, char** argv) {
 int main(int argc, char** argv) {
     const int code = run(argc, argv);
     if (!std::cout.flush()) { // only --inspect and --help write there
-        std::cerr << "with_lock: cannot write to the standard output\n";
+        with_lock::complain("cannot write to the standard output");
         return with_lock::exit_code::trouble;
     }
     if (code == with_lock::exit_code::signalled + SIGINT) {

@@ -32,7 +32,7 @@ struct message {
 };
 
 /// What may come back before the supervisor ends. Only the first one counts.
-enum class last_word {
+enum class last_word : std::uint8_t {
     none,
     ended,   ///< the command has ended; the supervisor stays until the lock is released
     gave_up, ///< it has ended the command because the lock was lost, or nearly so

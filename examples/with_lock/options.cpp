@@ -2,6 +2,7 @@
 #include "options.hpp"
 
 #include "../duration_option.hpp"
+#include "complain.hpp"
 #include "exit_code.hpp"
 
 #include <CLI/CLI.hpp>
@@ -9,7 +10,6 @@
 #include <algorithm>
 #include <cstdint>
 #include <cstdlib>
-#include <iostream>
 #include <memory>
 #include <string_view>
 
@@ -29,49 +29,30 @@ constexpr const char* description =
     R"(Runs a command on one machine at a time: flock(1) for machines that share a Redis server.
 The lock is renewed for as long as the command runs, and released at its end.)";
 
-constexpr const char* footer = R"(Durations have a unit: 500ms, 10s, 2min, 1h.
-
-Limit the wait with --wait, not with timeout(1): in a long line of waiters that are ended from outside,
-each may get its turn just too late.
+constexpr const char* footer = R"(Durations are seconds, or have a unit: 5, 0.5, 500ms, 10s, 2min, 1h.
 
 The command finds the lock's key in DISTLOCK_KEY, and in DISTLOCK_FENCE a number that is greater than
 that of every earlier owner: storage that refuses smaller numbers is safe from late writes. (There is
 none with --shared, or with any --permits.)
 
-The command is not left running without the lock. If the lock cannot be renewed, the command and all that it
-has started get TERM before the lease is over (when a quarter of the ttl is left, 10 s at most), and KILL
-after half of that time. The same happens when with_lock is killed, when it stays suspended (Ctrl-Z)
-for so long, and within about a third of the ttl when somebody deletes the lock. (Where /proc hides a
-process, its children may get only KILL, and late if the machine has thousands of processes.)
-A server that restarts without its data has deleted the lock: two commands can overlap for that long.
-A command that stops only itself keeps the lock and the terminal, until with_lock gets TERM or HUP.
-Ctrl-C and Ctrl-Z work too, unless the command has taken the terminal over, as a shell does.
-Ctrl-Z does not suspend a command that is just being started, nor one that has a process group of its
-own, as under timeout(1). A suspended with_lock does not notice a deleted lock, so such a command runs
-on for up to the ttl.
-A suspended with_lock wakes up when its command is over, releases the lock and exits.
-What the command leaves running in the background is left alone, and has no lock; but if a signal has
-ended the command, or with_lock has got TERM, that is ended too: by TERM, and by KILL after an eighth
-of the ttl (5 s at most). To give a program more time, start it directly or with the shell's exec.
-with_lock runs as two processes: if both get KILL or STOP, nobody is left to end what the command has
-started, and the lock stays taken until its ttl is over. "timeout -k" and "kill -9 %1" do that, because
-they signal the whole process group: write "timeout --foreground -k".
-If the first gets KILL, the second ends the command, if that still runs, and releases the lock. The
-caller does not wait for that, so a lock around this one may be released before the command has ended.
-(If the command is an interactive shell, the calling shell may lose its terminal then, and exit.)
-KILL or Ctrl-Z while the grant is on its way leaves the lock taken until its ttl is over. So may KILL
-while the server or the name service is away for over 5 s, because the second process has to connect first.
-If the second gets KILL while the command runs, the first kills all its children, also those that it
-has inherited by "exec with_lock". with_lock cannot end another user's processes: write
-"sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
-Send TERM to the first process: the second, which is the command's parent, ignores it.
+The command is not left running without the lock. If the lock cannot be renewed, the command and all
+that it has started get TERM before the lease is over (when a quarter of the ttl is left, 10 s at
+most), and KILL after half of that time. The same happens when with_lock is killed, when it stays
+suspended (Ctrl-Z) for so long, and within about 2 s when the server loses the lock.
 
-If the server stops answering while with_lock waits, it tries to undo its last attempt before it
-exits: for up to 12 s, or 27 s with TLS. Only a second Ctrl-C ends that. It repeats a release for
-5 s, whatever signals it gets; if the server hangs, the last two tries each take up to 10 s more.
-Ctrl-C during the release does not change the exit status. Both the undo and the release get through
-if the server is back within 5 s, and neither is repeated for longer than the ttl. After a longer
-outage the lock may stay taken until its ttl is over.
+Signals that would end with_lock are passed on to the command. What the command leaves running in the
+background is left alone, and has no lock. But if a signal has ended the command, or with_lock has got
+TERM, that is ended too: by TERM, and by KILL after an eighth of the ttl (5 s at most). To give a
+program more time, start it directly or with the shell's exec.
+
+with_lock runs as two processes; send signals to the first. If one gets KILL, the other ends the
+command and releases the lock. If both get KILL or STOP, nobody ends what the command has started, and
+the lock stays taken until its ttl is over. "timeout -k" and "kill -9 %1" do that: write
+"timeout --foreground -k". with_lock cannot end another user's processes: write
+"sudo --preserve-env=DISTLOCK_URL with_lock", not "with_lock KEY -- sudo".
+
+If the server is away when with_lock ends, it tries for 10 s to release the lock, whatever signals it
+gets, and then warns. If it has not got the lock yet, a second Ctrl-C ends that.
 
 Exit status: the command's own, or
   1      another owner has kept the lock (-E changes it); with --inspect: the lock is free
@@ -81,7 +62,6 @@ Exit status: the command's own, or
   127    the command was not found
   128+n  the command was ended by signal n
 If only the release shows that the lock was lost, with_lock warns, and the status is the command's own.
-It cannot tell if the first try of that release gets no answer.
 
 Examples:
   with_lock --wait 0 -E 0 --min-hold 20s nightly-report -- /usr/local/bin/report
@@ -97,7 +77,7 @@ std::string without_leading_zeros(std::string number) {
 }
 
 command_line refuse(const std::string& why) {
-    std::cerr << "with_lock: " << why << "\nRun with --help for more information.\n";
+    complain(why + "\nRun with --help for more information.");
     return {std::nullopt, exit_code::trouble};
 }
 
@@ -117,35 +97,34 @@ command_line parse(int argc, char** argv) {
                    "The name of the lock. It cannot begin with a dash, and may\nhave a } only if it has a hash tag, as "
                    "in a{b}c")
         ->required();
-    auto* const url =
-        app.add_option(
-               "--url", chosen.url,
-               "The server: redis://user:password@host:port/db, rediss:// for\nTLS, or unix:///path?db=n. "
-               "Everybody can read a command line:\npasswords belong in the environment (redis://127.0.0.1:6379).\n"
-               "Sentinel and Redis Cluster are not supported")
-            ->envname("DISTLOCK_URL")
-            ->type_name("URL");
+    auto* const url = app.add_option("--url", chosen.url,
+                                     "The server (redis://127.0.0.1:6379): redis://user:password@host:port/db,\n"
+                                     "unix:///path?db=n, redis+sentinel://host:port,host:port/master,\n"
+                                     "redis+cluster://host:port,host:port, or rediss for TLS. Everybody\n"
+                                     "can read a command line: passwords belong in the environment")
+                          ->envname("DISTLOCK_URL")
+                          ->type_name("URL");
     auto* const authorities =
         app.add_option("--tls-ca", chosen.tls_ca,
-                       "For rediss://: the authorities to trust instead of the\nsystem's, in PEM format")
+                       "Use TLS, and trust these authorities instead of the\nsystem's, in PEM format")
             ->envname("DISTLOCK_TLS_CA")
             ->type_name("FILE");
     app.add_option("--tls-cert", chosen.tls_certificate,
-                   "For rediss://: a certificate to show to the server, in PEM format")
+                   "Use TLS, and show this certificate to the server, in PEM format")
         ->envname("DISTLOCK_TLS_CERT")
         ->type_name("FILE");
     app.add_option("--tls-key", chosen.tls_key, "Its private key, not encrypted, unless that is in the same file")
         ->envname("DISTLOCK_TLS_KEY")
         ->type_name("FILE");
     app.add_option("--tls-name", chosen.tls_name,
-                   "For rediss://: the name that the server's certificate must\nhave, if it is not the host of the URL")
+                   "Use TLS, and expect this name in the server's certificate\ninstead of the host of the URL")
         ->envname("DISTLOCK_TLS_NAME")
         ->type_name("NAME");
-    auto* const wait = duration_option::add(
-        app, "-w,--wait", chosen.wait, 0ms, 24h * 365,
-        "How long to wait for the lock, or for a server that is down;\n0: do not wait. The default is to wait for "
-        "ever for the lock,\nand 10 s for a server. A server that hangs may take 25 s more,\nor about a minute with "
-        "TLS. The command may still start then");
+    auto* const wait = duration_option::add(app, "-w,--wait", chosen.wait, 0ms, 24h * 365,
+                                            "How long to wait for the lock, or for a server that is down;\n0: do not "
+                                            "wait. The default is for ever, through "
+                                            "any outage,\nbut 10 s for a server that has never answered. One "
+                                            "that\nhangs at the start gets 10 s in any case");
     app.add_flag_callback("-n,--nonblock", [&] { chosen.wait = 0ms; }, "The same as --wait 0")->excludes(wait);
     app.add_option("-E,--conflict-exit-code", chosen.conflict_exit_code,
                    "The exit code when another owner has kept the lock (1)")
@@ -157,10 +136,8 @@ command_line parse(int argc, char** argv) {
                          "or a far server can end the command");
     duration_option::add(
         app, "--min-hold", chosen.min_hold, 0ms, 24h,
-        "How long the lock stays taken at least, up to the ttl: so that a\nshort cron job does not run "
+        "How long the lock stays taken at least, so that a\nshort cron job does not run "
         "again on a machine whose clock is late.\nIt does not count if the command could not be started");
-    app.add_flag("--fair")->description(
-        "Does nothing: commands that wait are served in order anyway.\nNow and then a newcomer may get in before them");
     auto* const shared = app.add_flag(
         "-s,--shared", chosen.shared,
         "Run beside other commands with --shared or with --permits 2 or more,\nbut never beside any other");
@@ -185,25 +162,18 @@ command_line parse(int argc, char** argv) {
     }
 
     // Newer versions of CLI11 read [[aabb]] as [ab] (Option::_add_result), so two builds would lock different keys.
-    char** const escaped = std::find_if(argv + 1, dashes, [](std::string_view each) { return each.starts_with("[["); });
+    char* const* const escaped =
+        std::find_if(argv + 1, dashes, [](std::string_view each) { return each.starts_with("[["); });
     if (escaped != dashes && std::find(argv, dashes, chosen.key) == dashes) {
         chosen.key = *escaped;
     }
     // With the default server instead, each machine would have a lock of its own. CLI11 ignores an empty variable.
-    if (url->empty() && std::getenv("DISTLOCK_URL") != nullptr) { // NOLINT(concurrency-mt-unsafe): there is one thread
+    if (url->empty() && std::getenv("DISTLOCK_URL") != nullptr) {
         return refuse("DISTLOCK_URL is empty: set it to the server's URL");
     }
-    const auto scheme = chosen.url.substr(0, chosen.url.find("://"));
-    if (scheme.ends_with("+sentinel") || scheme.ends_with("+cluster")) { // as a distlock::server takes them
-        return refuse("Sentinel and Redis Cluster are not supported: name one server, as in redis://host:port");
-    }
-    // NOLINTNEXTLINE(concurrency-mt-unsafe): as above
     if (chosen.tls_ca.empty() && (authorities->count() > 0 || std::getenv("DISTLOCK_TLS_CA") != nullptr)) {
         return refuse(
             "--tls-ca (DISTLOCK_TLS_CA) is empty: name a file, or leave it out to trust the system's authorities");
-    }
-    if (chosen.min_hold > chosen.ttl && !chosen.inspect) {
-        return refuse("--min-hold is longer than the ttl: add --ttl " + duration_option::write(chosen.min_hold));
     }
     chosen.command.assign(dashes == end ? end : dashes + 1, end);
     if (chosen.inspect != chosen.command.empty()) {

@@ -15,12 +15,14 @@ struct options {
     /// The program and its arguments.
     std::vector<std::string> command;
     std::string url = "redis://127.0.0.1:6379";
-    /// For rediss://: the authorities to trust instead of the system's.
+    /// The server without its password, for messages. hold() sets it.
+    std::string address;
+    /// For TLS: the authorities to trust instead of the system's.
     std::string tls_ca;
-    /// For rediss://: our own certificate, and its private key if that is in another file.
+    /// For TLS: our own certificate, and its private key if that is in another file.
     std::string tls_certificate;
     std::string tls_key;
-    /// For rediss://: the name that the server's certificate must have; empty: the host of the URL.
+    /// For TLS: the name that the server's certificate must have; empty: the host of the URL.
     std::string tls_name;
     std::chrono::milliseconds ttl = std::chrono::seconds{30};
     /// The lock stays taken for this long, however soon the command ends.

@@ -13,7 +13,8 @@
 
 namespace with_lock {
 
-/// While this object exists, signals do not end with_lock. They end its wait for the lock, or are passed on to the command.
+/// While this object exists, signals do not end with_lock. They end its wait for the lock, or are passed on to the
+/// command.
 class signal_relay {
 public:
     explicit signal_relay(const supervisor& to)
@@ -48,7 +49,8 @@ public:
 
     /// Stopped when a signal has come.
     std::stop_token stop_token() const { return stop_.get_token(); }
-    /// True after a second Ctrl-C. Other signals do not count: a single hang-up, or a kill of the process group, can bring several.
+    /// True after a second Ctrl-C. Other signals do not count: a single hang-up, or a kill of the process group, can
+    /// bring several.
     bool user_insists() const { return typed_ >= 2; }
 
     /// True if this process has got SIGINT. Read it only after the relay is destroyed.

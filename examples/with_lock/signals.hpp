@@ -5,7 +5,8 @@
 
 namespace with_lock {
 
-/// The signals that would end with_lock, and that the command gets instead. Those that were ignored at the start, as under nohup, stay ignored.
+/// The signals that would end with_lock, and that the command gets instead. Those that were ignored at the start, as
+/// under nohup, stay ignored.
 inline sigset_t signals_for_the_command() {
     sigset_t all{};
     sigemptyset(&all);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #include "start.hpp"
 
+#include "complain.hpp"
 #include "exit_code.hpp"
 #include "message.hpp"
 
@@ -11,7 +12,6 @@
 #include <cerrno>
 #include <csignal>
 #include <cstdlib>
-#include <iostream>
 #include <system_error>
 
 namespace with_lock {
@@ -46,7 +46,7 @@ pid_t start(std::vector<std::string> command, const lock_environment& lock, cons
     std::signal(SIGPIPE, SIG_IGN);   // nobody may read stderr any more
     std::signal(SIGTTOU, SIG_IGN);   // with "stty tostop", the message would suspend with_lock before its release
     say(last_word::not_run, socket); // first, because writing to stderr blocks if nobody reads it
-    std::cerr << "with_lock: " + command[0] + ": " + std::generic_category().message(why) + '\n';
+    complain(command[0] + ": " + std::generic_category().message(why));
     _exit(why == ENOENT ? exit_code::not_found : exit_code::cannot_run);
 }
 

@@ -120,7 +120,8 @@ void supervision::receive() {
     }
 }
 
-/// True if this signal was sent to with_lock. One that goes to the whole process group, as Ctrl-C does, is pending here before we are told of it.
+/// True if this signal was sent to with_lock. One that goes to the whole process group, as Ctrl-C does, is pending here
+/// before we are told of it.
 bool supervision::has_got(int signal) const {
     sigset_t pending{};
     sigpending(&pending);
@@ -128,7 +129,8 @@ bool supervision::has_got(int signal) const {
     return signals_.contains(signal) || (sigismember(&pending, signal) == 1 && sigismember(&heeded, signal) == 1);
 }
 
-/// Returns a signal that has arrived before the command starts, or 0. That includes a Ctrl-C just as the lock was granted.
+/// Returns a signal that has arrived before the command starts, or 0. That includes a Ctrl-C just as the lock was
+/// granted.
 int supervision::signal_before_start() const {
     for (const int each : {SIGINT, SIGQUIT}) {
         if (has_got(each)) {
@@ -172,7 +174,8 @@ void supervision::wait_for_news(duration longest) {
     }
 }
 
-/// Ends the command and all its descendants, first with TERM and then with KILL. Then releases the lock, if with_lock no longer can.
+/// Ends the command and all its descendants, first with TERM and then with KILL. Then releases the lock, if with_lock
+/// no longer can.
 void supervision::end_all() {
     const auto begun = lease_clock::now();
     const auto kill_at = std::min(begun + margin_ / 2, lease_.valid_until - margin_ / 2);
@@ -196,8 +199,8 @@ void supervision::end_all() {
     release_if_orphaned();
 }
 
-/// with_lock may still be killed before it has released the lock. Or it was killed already, and the HUP from its terminal has ended the command
-/// before the socket is closed.
+/// with_lock may still be killed before it has released the lock. Or it was killed already, and the HUP from its
+/// terminal has ended the command before the socket is closed.
 void supervision::await_release(int code) {
     constexpr int between_wakings_ms = 100;
     say(last_word::ended, socket_, code);

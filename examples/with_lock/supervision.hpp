@@ -23,8 +23,8 @@ using release_function = std::function<void(const char* token, distlock::lease_c
 /// What the supervisor's process does: waits for the lock, runs the command, and ends it before the lease is over.
 class supervision {
 public:
-    /// Messages come from `socket`. When it is closed, the process that has the lock is dead. All signals have to be blocked; the command
-    /// starts with the signal mask `blocked`.
+    /// Messages come from `socket`. When it is closed, the process that has the lock is dead. All signals have to be
+    /// blocked; the command starts with the signal mask `blocked`.
     supervision(const options& chosen, int socket, const sigset_t& blocked, const release_function& release);
 
     /// Returns the exit code.

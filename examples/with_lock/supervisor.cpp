@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 #include "supervisor.hpp"
 
+#include "complain.hpp"
 #include "descendants.hpp"
 #include "exit_code.hpp"
 
@@ -13,8 +14,6 @@
 #include <cerrno>
 #include <csignal>
 #include <exception>
-#include <iostream>
-#include <string>
 #include <system_error>
 
 namespace with_lock {
@@ -25,7 +24,7 @@ int supervise(const options& chosen, int socket, const sigset_t& blocked, const 
         return supervision{chosen, socket, blocked, release}.run();
     } catch (const std::exception& trouble) {
         signal_descendants({SIGKILL});
-        std::cerr << std::string{"with_lock: "} + trouble.what() + '\n';
+        complain(trouble.what());
         return raise(SIGKILL); // the parent knows what to do then
     }
 }

@@ -11,8 +11,8 @@
 
 namespace with_lock {
 
-/// A process between this one and the command. It runs the command, and ends it in time whatever happens here: also when this
-/// process is killed, suspended or hangs.
+/// A process between this one and the command. It runs the command, and ends it in time whatever happens here: also
+/// when this process is killed, suspended or hangs.
 class supervisor {
 public:
     /// Starts it. It waits for the first message to run the command. To be called before there are threads.

@@ -9,13 +9,15 @@
 
 namespace with_lock {
 
-/// The terminal on stdin. An interactive shell takes it for its own process group and changes its modes, and cannot undo that if it is killed.
+/// The terminal on stdin. An interactive shell takes it for its own process group and changes its modes, and cannot
+/// undo that if it is killed.
 class terminal {
 public:
     /// Called before the command starts.
     void remember() { was_ours_ = tcgetpgrp(STDIN_FILENO) == getpgrp() && tcgetattr(STDIN_FILENO, &modes_) == 0; }
 
-    /// Restores what remember() has found, if the terminal now belongs to a group without processes. Then TTOU stays blocked.
+    /// Restores what remember() has found, if the terminal now belongs to a group without processes. Then TTOU stays
+    /// blocked.
     void take_back() const {
         const auto owner = tcgetpgrp(STDIN_FILENO);
         if (was_ours_ && owner > 0 && killpg(owner, 0) != 0 && errno == ESRCH) {

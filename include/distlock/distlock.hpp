@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-/// Includes everything but the transports. Also include distlock/hiredis.hpp, or your own connection.
+/// All locks but distlock::mutex. Include a connection as well, for example <distlock/pool.hpp>.
 
-#include "distlock/fair_lock.hpp"
+// IWYU pragma: begin_exports
 #include "distlock/inspect.hpp"
 #include "distlock/multi_lock.hpp"
 #include "distlock/process_lock.hpp"
@@ -14,3 +14,4 @@
 #include "distlock/semaphore.hpp"
 #include "distlock/watchdog.hpp"
 #include "distlock/while_held.hpp"
+// IWYU pragma: end_exports

@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-#include "distlock/detail/needs_cxx20.hpp"
+#include "distlock/detail/needs_cxx23.hpp"
 #include "distlock/detail/number.hpp"
 #include "distlock/error.hpp"
 
 #include <charconv>
+#include <concepts>
 #include <cstddef>
 #include <cstdint>
 #include <string>
 #include <string_view>
 #include <system_error>
+#include <type_traits>
 
 namespace distlock {
 
@@ -36,12 +38,30 @@ struct endpoint {
         if (!path.empty()) {
             return "unix:" + path;
         }
-        const bool v6 = host.find(':') != std::string::npos;
+        const bool v6 = host.contains(':');
         return (v6 ? '[' + host + ']' : host) + ':' + std::to_string(port);
     }
 };
 
 namespace detail {
+
+/// A URL as an argument. Unlike a std::string_view it takes a null pointer, as from std::getenv(), for an empty text.
+/// And {"a", "b"} does not make one from two iterators.
+class url_text {
+public:
+    template <std::convertible_to<std::string_view> Text>
+    url_text(const Text& text) { // NOLINT(google-explicit-constructor)
+        if constexpr (std::is_pointer_v<Text>) {
+            text_ = text != nullptr ? text : "";
+        } else {
+            text_ = text;
+        }
+    }
+    operator std::string_view() const noexcept { return text_; } // NOLINT(google-explicit-constructor)
+
+private:
+    std::string_view text_;
+};
 
 inline constexpr auto complaint_about_password = "write a / in the password as %2F, and a ? as %3F";
 
@@ -85,10 +105,10 @@ inline bool ends_with_port(std::string_view text) noexcept {
 
 } // namespace detail
 
-/// Reads `redis://[[user]:password@]host[:port][/db]`, `rediss://` (the same over TLS) and `unix://[[user]:password@]/path[?db=n]`.
-/// User, password and path may be percent-encoded, and an IPv6 host must be in brackets. `tcp://` means the same as `redis://`, and
-/// plain `host:port` and `unix:/path` work too. `?db=n` fits every scheme, and overrides `/db`. Throws errc::invalid_argument, without
-/// showing the URL, for anything else.
+/// Reads `redis://[[user]:password@]host[:port][/db]`, `rediss://` (the same over TLS) and
+/// `unix://[[user]:password@]/path[?db=n]`. User, password and path may be percent-encoded, and an IPv6 host must be in
+/// brackets. `tcp://` means the same as `redis://`, and plain `host:port` and `unix:/path` work too. `?db=n` fits every
+/// scheme, and overrides `/db`. Throws errc::invalid_argument, without showing the URL, for anything else.
 inline endpoint parse_url(std::string_view url) {
     using namespace std::string_view_literals;
     endpoint out;
@@ -129,11 +149,11 @@ inline endpoint parse_url(std::string_view url) {
         }
         out.path = detail::percent_decoded(path);
     } else {
-        const bool has_late_login = path.find('@') != path.npos || query.find('@') != query.npos;
-        if (has_late_login && (authority.find(':') != authority.npos || !out.password.empty())) {
+        const bool has_late_login = path.contains('@') || query.contains('@');
+        if (has_late_login && (authority.contains(':') || !out.password.empty())) {
             detail::refuse_url(detail::complaint_about_password);
         }
-        if (authority.find(',') != authority.npos) {
+        if (authority.contains(',')) {
             detail::refuse_url("it names several hosts, and only one is possible here");
         }
         if (const auto port = authority.rfind(':'); port != authority.npos && !authority.ends_with(']')) {
@@ -146,7 +166,7 @@ inline endpoint parse_url(std::string_view url) {
         }
         if (authority.starts_with('[') && authority.ends_with(']')) {
             authority = authority.substr(1, authority.size() - 2);
-        } else if (authority.find(':') != authority.npos) {
+        } else if (authority.contains(':')) {
             detail::refuse_url("an IPv6 host stands in brackets");
         }
         if (authority.empty()) {
@@ -161,11 +181,11 @@ inline endpoint parse_url(std::string_view url) {
             out.database = detail::url_number(path.substr(1), 65535, bad_database);
         }
     }
-    if ((out.host + out.path).find('\0') != std::string::npos) { // the system would cut the name there
+    if ((out.host + out.path).contains('\0')) { // the system would cut the name there
         detail::refuse_url("the host or the path has a %00 in it");
     }
     if (!query.empty()) {
-        if (!query.starts_with("db=") || query.find('&') != query.npos) {
+        if (!query.starts_with("db=") || query.contains('&')) {
             detail::refuse_url("it has a parameter that is unknown, or does not fit its scheme (db fits every one)");
         }
         out.database = detail::url_number(query.substr(3), 65535, bad_database);

@@ -2,7 +2,7 @@
 #pragma once
 
 /// A mutex for programs in C++11 or later. Link distlock::mutex, or compile mutex.cpp, which is beside this file, as
-/// C++20 and link hiredis.
+/// C++23 and link hiredis.
 
 #include "distlock/detail/two_literals.hpp"
 #include "distlock/error.hpp"
@@ -67,22 +67,14 @@ std::uint64_t distlock_fence(distlock_mutex* mutex, distlock_failure* why) noexc
 ///
 ///     distlock::server redis{"redis://127.0.0.1:6379"};
 ///
-/// Any thread can use it at any time, and so can forked children. It runs one thread, which renews the leases of locked mutexes.
+/// Any thread can use it at any time, and so can forked children. It runs one thread, which renews the leases.
 class server {
 public:
-    /// | URL | Leads to |
-    /// | --- | --- |
-    /// | `redis://user:password@host:port/db`, or just `host:port` | one server |
-    /// | `unix:///path?db=n` | one server, over its Unix socket |
-    /// | `redis+sentinel://user:password@host:port,host:port/master/db` | the master that these sentinels name |
-    /// | `redis+cluster://user:password@host:port,host:port` | a Redis Cluster that these nodes belong to |
-    ///
-    /// With `rediss` instead of `redis` the connection uses TLS, and the URL can have `?ca_file=`, `ca_directory=`,
-    /// `certificate_file=`, `key_file=` and `server_name=` as in distlock::openssl. For sentinels with their own
-    /// login add `?sentinel_user=` and `sentinel_password=`. `?connections=` limits the connections to each server, by default to 128.
-    ///
-    /// No I/O: it connects at the first lock(). Throws errc::invalid_argument for any other URL.
+    /// Takes the same URLs as a pool: `redis://user:password@host:port/db`, `unix:///path?db=n`,
+    /// `redis+sentinel://host:port,host:port/master`, `redis+cluster://host:port,host:port`, and `rediss` for TLS.
+    /// No I/O. Throws errc::invalid_argument for a malformed one.
     explicit server(const std::string& url) {
+        // NOLINTNEXTLINE(readability-container-contains): this is C++11
         if (url.find('\0') != std::string::npos) { // the rest would be dropped, and it may name the database
             throw std::system_error{errc::invalid_argument, "connection URL: write a zero octet as %00"};
         }
@@ -96,9 +88,8 @@ public:
     /// Its mutexes may outlive it.
     ~server() { distlock_close(made_); }
 
-    /// Ends all waiting for its mutexes, for instance when the program shuts down. lock() and the try_lock functions fail with errc::cancelled,
-    /// in calls that are waiting now and in all later ones; with errc::unknown_outcome if the server does not answer at that moment. Locked mutexes
-    /// stay locked. Not for signal handlers.
+    /// For a program that shuts down: from now on, every attempt to lock one of its mutexes fails with errc::cancelled,
+    /// also those that are waiting. Locked mutexes stay locked. Not for signal handlers.
     void cancel_waits() noexcept { distlock_cancel_waits(made_); }
 
 private:
@@ -119,16 +110,16 @@ private:
 
 /// How a mutex behaves.
 struct mutex_options {
-    /// If the owner's process dies, the mutex is free after this time: 10 ms to 365 days. While the process lives, the lease is renewed.
+    /// If the owner's process dies, the mutex is free after this time: 10 ms to 365 days.
     std::chrono::milliseconds ttl = std::chrono::seconds{30};
     /// How long the lease is renewed, in case the owner hangs: ttl or more. Zero: as long as the mutex is locked.
     std::chrono::milliseconds max_hold{0};
-    /// Gives each lease a higher number than the one before; fence() returns it. All users of a key must use the same setting.
+    /// Gives each lease a higher number than the one before, which fence() returns.
     bool fenced = false;
     /// A label that `inspect()` and `redis-cli get <key>` show: up to 256 octets. It ends at the first null character.
     std::string owner{};
-    /// Called when the lease is lost: from then on others can lock the mutex. Keep it short: no lock of the same server is renewed meanwhile.
-    /// It may run inside a call on the mutex, such as owns_lock(), so it must not wait for anything that the caller holds.
+    /// Called on a thread of the library when the lease is lost, so that the owner can stop its work. The mutex's
+    /// destructor waits for it. To end the program from here, use std::quick_exit().
     std::function<void(loss_reason)> on_loss{};
 };
 
@@ -137,15 +128,14 @@ struct mutex_options {
 ///     distlock::mutex orders{redis, "orders:42"};
 ///     std::lock_guard<distlock::mutex> guard{orders};
 ///
-/// All threads may share one object. The thread that has locked the mutex owns it, and must unlock it before that thread ends.
-/// Mutexes on the same key exclude each other in all processes, and they exclude every other lock of this library on that key and server.
-/// A redlock over several masters is the exception: it can win without this server.
+/// All threads may share one object. The thread that has locked it owns it, and its lease is renewed until that thread
+/// unlocks it. It excludes every other lock on the same key and server. A forked child can go on using it, but does not
+/// own what its parent has locked.
 ///
-/// Failures throw std::system_error, whose text names the key, the server and the reason (errc). A forked child can
-/// go on using the mutex, but does not own what its parent has locked.
+/// Failures throw std::system_error, whose text names the key, the server and the reason (errc).
 class mutex {
 public:
-    /// Makes a mutex on this key (1 to 4096 octets of any value). No I/O. Throws errc::invalid_argument for a bad key or option.
+    /// `key` has 1 to 4096 octets of any value. No I/O. Throws errc::invalid_argument for a bad key or option.
     mutex(const server& from, const std::string& key, mutex_options how = mutex_options{})
         : on_loss_{std::move(how.on_loss)} {
         const distlock_how plain = {how.ttl.count(),    how.max_hold.count(),       how.owner.c_str(),
@@ -161,13 +151,12 @@ public:
     /// may be waiting for it. That includes threads that still run when exit() destroys a global mutex.
     ~mutex() { distlock_free(made_); }
 
-    /// Waits until this thread owns the mutex. Fails if the server has not answered for 10 s, if it refuses, after server::cancel_waits(),
-    /// and with std::errc::resource_deadlock_would_occur if this thread already owns the mutex. One round trip if the mutex is free.
+    /// Waits until this thread owns the mutex. Fails if the server refuses or has not answered for 10 s, and with
+    /// std::errc::resource_deadlock_would_occur if this thread owns it already.
     void lock() { acquire(std::numeric_limits<double>::max()); } // with -ffast-math, infinity is undefined
 
-    /// Tries once, without waiting. Returns false if somebody else has the mutex, or if another thread is just asking the server for it. Problems with
-    /// the server are errors. Inside std::lock it may wait for up to a second, once that has had to start over twice. So
-    /// it may in a loop of your own that does what std::lock does, with pauses of less than a second.
+    /// Returns false if somebody else has the mutex, or another thread is just asking for it. Trouble with the server
+    /// is an error, never false. Inside std::lock it may wait in line.
     DISTLOCK_NODISCARD bool try_lock() { return acquire(0); }
 
     /// Waits for `wait` at most. Returns false if somebody else had the mutex all that time.
@@ -181,22 +170,20 @@ public:
         return try_lock_for(seconds{end.time_since_epoch()} - seconds{Clock::now().time_since_epoch()});
     }
 
-    /// Unlocks the mutex. Does not wait for the server, and never throws. Does nothing if this thread does not own the mutex.
+    /// Does not wait for the server. Does nothing if this thread has not locked the mutex.
     void unlock() noexcept { distlock_unlock(made_); }
-    /// The same, but waits for the server's answers: two round trips. Returns true if it confirms that we had the mutex until now and that it is
-    /// free. Returns false if the lease was lost, if it has tried in vain for 5 to 8 s (up to 20 s if a cluster or a server with TLS hangs), or if
-    /// this thread has not locked the mutex. A loss that this call finds is not reported to on_loss.
-    /// If no thread has the mutex or waits for it, but an unlock() or a failed lock() may have left its key taken, this tries as long to free that.
+    /// The same, but waits up to 10 s for the server. Returns true if the mutex was ours until now, and is free. In any
+    /// other thread it waits for earlier releases and returns false: call it before the program ends.
     bool release() noexcept { return distlock_release(made_) != 0; }
 
     /// Returns true if this thread owns the mutex and its lease is valid. No I/O.
     bool owns_lock() const noexcept { return remaining() > std::chrono::nanoseconds::zero(); }
-    /// Returns how long this thread will own the mutex if the lease is not renewed, or zero if it does not own it. No I/O.
+    /// What is left of the lease, or zero if this thread does not own the mutex. No I/O.
     std::chrono::nanoseconds remaining() const noexcept {
         return std::chrono::nanoseconds{distlock_remaining_ns(made_)};
     }
 
-    /// Returns the fencing number of this thread's lease, for resources that refuse lower numbers. Fails with errc::not_held
+    /// The fencing number of this thread's lease, for resources that refuse lower numbers. Fails with errc::not_held
     /// if this thread does not own the mutex, and with errc::invalid_argument without mutex_options::fenced. No I/O.
     std::uint64_t fence() const {
         distlock_failure why;

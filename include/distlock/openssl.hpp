@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-/// TLS by OpenSSL (1.1.1 or later). Link distlock::openssl, or libssl and libcrypto.
+/// TLS by OpenSSL. Link distlock::openssl, or libssl and libcrypto. If any file of a program includes this, URLs that
+/// begin with rediss work without the option `tls`.
 
 #include "distlock/error.hpp"
-#include "distlock/transport/openssl_stream.hpp"
-#include "distlock/transport/socket_stream.hpp"
-#include "distlock/transport/stream.hpp"
+#include "distlock/transport/openssl_filter.hpp"
+#include "distlock/transport/tls.hpp"
 
 #include <openssl/crypto.h>
 #include <openssl/err.h>
@@ -14,51 +14,40 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
-#include <filesystem>
+#include <climits>
 #include <memory>
 #include <string>
 #include <system_error>
-#include <utility>
 
 namespace distlock {
 
 /// TLS by OpenSSL, for the option `tls` of any connection (include the connection's header too):
 ///
-///     distlock::hiredis_connection redis{"rediss://cache.example.net:6380", {.tls = distlock::openssl{.ca_file = "ca.pem"}}};
+///     distlock::pool redis{"rediss://cache.example.net:6380", {.tls = distlock::openssl{.ca_file = "ca.pem"}}};
 ///
-/// TLS 1.2 or later. The server's certificate is always verified, and has to name the host. Files are in PEM format and are read once,
-/// when this is assigned to the option; copies of the options share the result. Only `ca_directory` is read during handshakes, so it must keep its
-/// full path. If that has a colon or is closed to the user, a relative one is used as it is, and the program must not change its directory.
+/// TLS 1.2 or later. The server's certificate is always verified, and has to name the host. Files are in PEM format and
+/// are read once, when this is assigned to the option. Only `ca_directory` is read during handshakes.
 ///
-/// If one side rejects the other's certificate, calls fail with errc::unreachable. After a second of that they fail with errc::refused, which also
-/// ends a wait. But a connection that has worked before takes it for an outage, because the certificate may be being replaced. In a cluster
-/// and for a quorum, each server counts by itself.
+/// If one side rejects the other's certificate, calls fail with errc::refused. That also ends a wait, unless the
+/// connection has worked before: the certificate may be being replaced.
 ///
-/// Any call that talks to the server, unlock() included, empties the thread's OpenSSL error queue, because SSL_get_error(3) needs that. If you use
-/// OpenSSL yourself, read its errors before a lock goes out of scope.
-///
-/// While a server loads its data, each waiting connection connects anew about five times a second, because its address may lead to another server by
-/// then. Each handshake takes a millisecond or two from the thread that loads, so dozens of clients slow a restart down, and a hundred may stall it.
-///
-/// This keeps OpenSSL from cleaning up at exit(), unless the program has used OpenSSL before. If yours does, begin it with
-/// `OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr)`, or destroy all locks, watchdogs and connections before it exits. Otherwise a watchdog that
-/// is connecting during exit() can crash, and a global lock or connection cannot connect for a release.
+/// A call that talks to the server, unlock() included, empties the thread's OpenSSL error queue. And if your program
+/// uses OpenSSL before this does, begin it with `OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr)`, or destroy all
+/// locks and connections before it exits.
 struct openssl {
     std::string ca_file{};          ///< authorities to trust; if this and ca_directory are empty: those of the system
     std::string ca_directory{};     ///< the same, as a directory prepared by `openssl rehash`
     std::string certificate_file{}; ///< our own certificate and its chain, for servers that ask for one
-    /// Its private key, not encrypted; empty: it is in certificate_file, which is then read twice.
-    std::string key_file{};
-    /// The name or address that the certificate must have; empty: the host that we connect to. It applies to every node of a cluster.
-    /// With a dot in front, any subdomain matches (X509_check_host(3)).
+    std::string key_file{};         ///< its private key, not encrypted; empty: it is in certificate_file
+    /// The name or address that the certificate must have; empty: the host that we connect to. With a dot in front, any
+    /// subdomain matches (X509_check_host(3)).
     std::string server_name{};
 
-    /// Makes the value for the option `tls`. Throws errc::invalid_argument, with the reason, for a file that cannot be used.
-    operator std::shared_ptr<const stream_source>() const { return over(socket_streams::shared()); }
-    /// The same over streams of another kind.
-    std::shared_ptr<const stream_source> over(std::shared_ptr<const stream_source> plain) const {
-        return std::make_shared<const detail::openssl_streams>(std::move(plain), make_context(), server_name);
+    /// Makes the value for the option `tls`. Throws errc::invalid_argument for a file that cannot be used.
+    operator std::shared_ptr<const transport::tls_provider>() const { // NOLINT(google-explicit-constructor)
+        return std::make_shared<const transport::openssl_provider>(make_context(), server_name);
     }
 
 private:
@@ -66,29 +55,46 @@ private:
         throw std::system_error{errc::invalid_argument, "TLS: " + why};
     }
 
-    detail::openssl_ptr<SSL_CTX> make_context() const {
+    /// OpenSSL only looks there during a handshake, and the program may change its directory before then.
+    std::string lasting_directory() const {
+        const auto is_open = [](const std::string& path) { return ::access((path + "/.").c_str(), X_OK) == 0; };
+        if (!is_open(ca_directory)) {
+            refuse(ca_directory + ": " + std::generic_category().message(errno));
+        }
+        if (ca_directory.contains(':')) { // crypto/x509/by_dir.c
+            refuse(ca_directory + ": OpenSSL splits the path of a ca_directory at each colon; rename it");
+        }
+        std::array<char, PATH_MAX> here{};
+        if (ca_directory.starts_with('/') || ::getcwd(here.data(), here.size()) == nullptr) {
+            return ca_directory;
+        }
+        const auto whole = here.data() + ('/' + ca_directory);
+        return whole.contains(':') || !is_open(whole) ? ca_directory : whole;
+    }
+
+    transport::openssl_ptr<SSL_CTX> make_context() const {
         const auto require = [](bool done, const std::string& what) {
             if (!done) {
-                refuse(what + ": " + detail::openssl_complaint());
+                refuse(what + ": " + transport::openssl_complaint());
             }
         };
         if (certificate_file.empty() && !key_file.empty()) {
             refuse("a key_file needs a certificate_file");
         }
         for (const auto* const path : {&ca_file, &ca_directory, &certificate_file, &key_file, &server_name}) {
-            if (path->find('\0') != path->npos) { // OpenSSL would cut it off there
+            if (path->contains('\0')) { // OpenSSL would cut it off there
                 refuse("a path or the server_name contains a zero octet");
             }
-            if (path->find("-----BEGIN") != path->npos) { // other messages repeat the path, and may end up in a log
+            if (path->contains("-----BEGIN")) { // other messages repeat the path, and may end up in a log
                 refuse("a path is expected, not the text of a certificate or a key");
             }
         }
 #ifdef OPENSSL_INIT_NO_ATEXIT
-        // Otherwise exit() frees what a watchdog may still be using. Only the program's first use of OpenSSL decides this (crypto/init.c).
+        // Otherwise exit() frees what a connection's thread may still be using. Only the first use of OpenSSL decides.
         OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
 #endif
         ERR_clear_error();
-        detail::openssl_ptr<SSL_CTX> made{SSL_CTX_new(TLS_client_method())};
+        transport::openssl_ptr<SSL_CTX> made{SSL_CTX_new(TLS_client_method())};
         auto* const context = made.get();
         require(context != nullptr, "OpenSSL");
         // The system's configuration may require a newer version.
@@ -102,18 +108,7 @@ private:
             require(SSL_CTX_load_verify_locations(context, ca_file.c_str(), nullptr) == 1, ca_file);
         }
         if (!ca_directory.empty()) {
-            const auto is_open = [](const std::string& path) { return ::access((path + "/.").c_str(), X_OK) == 0; };
-            if (!is_open(ca_directory)) { // OpenSSL only looks there during a handshake
-                refuse(ca_directory + ": " + std::generic_category().message(errno));
-            }
-            if (ca_directory.find(':') != std::string::npos) { // crypto/x509/by_dir.c
-                refuse(ca_directory + ": OpenSSL splits the path of a ca_directory at each colon; rename it");
-            }
-            // The program may change its directory before then.
-            std::error_code ec;
-            const auto whole = std::filesystem::absolute(ca_directory, ec).string();
-            const auto& path = ec || whole.find(':') != whole.npos || !is_open(whole) ? ca_directory : whole;
-            require(SSL_CTX_load_verify_locations(context, nullptr, path.c_str()) == 1, ca_directory);
+            require(SSL_CTX_load_verify_locations(context, nullptr, lasting_directory().c_str()) == 1, ca_directory);
         }
         if (ca_file.empty() && ca_directory.empty()) {
             require(SSL_CTX_set_default_verify_paths(context) == 1, "the system's certificates");
@@ -129,5 +124,19 @@ private:
         return made;
     }
 };
+
+namespace transport {
+
+struct openssl_for_urls {
+    openssl_for_urls() noexcept {
+        tls_from_files = [](const tls_files& from) -> std::shared_ptr<const tls_provider> {
+            return openssl{from.ca_file, from.ca_directory, from.certificate_file, from.key_file, from.server_name};
+        };
+    }
+};
+/// The priority puts it ahead of a connection that is a global variable in another file.
+[[gnu::init_priority(1000)]] inline const openssl_for_urls registers_openssl;
+
+} // namespace transport
 
 } // namespace distlock

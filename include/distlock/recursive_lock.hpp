@@ -1,217 +1,161 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-#include "distlock/clock.hpp"
-#include "distlock/detail/message.hpp"
-#include "distlock/detail/no_connection.hpp"
+#include "distlock/detail/scope_exit.hpp"
 #include "distlock/detail/two_literals.hpp"
-#include "distlock/engine/lockable.hpp"
-#include "distlock/engine/outages.hpp"
-#include "distlock/engine/wait_limit.hpp"
-#include "distlock/error.hpp"
+#include "distlock/front/arguments.hpp"
+#include "distlock/front/home_of.hpp"
+#include "distlock/front/lockable.hpp"
+#include "distlock/front/wrapper.hpp"
 #include "distlock/lock_options.hpp"
 #include "distlock/outcome.hpp"
 
-#include <chrono>
+#include <atomic>
 #include <concepts>
 #include <cstddef>
-#include <cstdint>
+#include <memory>
 #include <optional>
-#include <stop_token>
 #include <string>
-#include <string_view>
 #include <system_error>
 #include <utility>
 
 namespace distlock {
 
-/// Makes any lock except a distlock::mutex recursive: its owner may lock it again, and has to unlock it as often. The last unlock releases the lock.
+namespace front {
+
+struct levels {
+    std::atomic<std::size_t> depth{0};
+    std::atomic<bool> is_refused{false}; ///< an inner one, since the last unlock
+};
+
+} // namespace front
+
+/// Makes any lock re-entrant, like a std::recursive_mutex: the thread that holds it may lock it again, and has to unlock it
+/// as often. Other threads wait.
 ///
 ///     distlock::redis_lock lock{redis, "orders:42"};
-///     distlock::recursive_lock again{lock};                                             // over an existing lock
-///     distlock::recursive_lock<distlock::redis_lock<Conn>> own{redis, "orders:42"};     // or with one of its own
+///     distlock::recursive_lock again{lock};
 ///
-/// The owner is this object, not a thread. Use it in one thread at a time, and pass a reference to code that has to lock it
-/// again. Only the first lock and the last unlock talk to the server. All levels share one lease and one fencing number.
-///
-/// After the lease was lost, locking again fails with errc::not_held, because the outer levels are not protected any
-/// more either. Unlock these as usual; after the last unlock you can lock it again.
-///
-/// Use the wrapped lock only through this object. It offers the members below, as far as Lock has them; eval_if_held() is not among them.
+/// All levels share one lease. Once that is lost, locking again fails with errc::not_held until all levels are unlocked.
+/// Use the wrapped lock only through this object.
 template <class Lock>
-class recursive_lock : detail::lockable<recursive_lock<Lock>, lease_clock> {
-    using base = detail::lockable<recursive_lock, lease_clock>;
-    friend base;
-    template <class Wrapped>
-    friend class recursive_lock; // asks may_let_go()
-    // A process_lock looks for the members that need these.
-    static constexpr bool shows_options = requires(const Lock& its) { its.fenced(); };
-    static constexpr bool shows_outages = requires(const Lock& its) { its.unanswered_since(); };
-    static constexpr bool shows_failures =
-        requires(const Lock& its) { its.unanswered_since(detail::of_failed_call{}); };
-    // And it lacks the members that need these.
-    static constexpr bool changes_ttl = requires(Lock& its) { its.extend(std::chrono::milliseconds{}); };
-    static constexpr bool shows_release = requires(Lock& its) { its.last_release(); };
-    static constexpr bool shows_error = requires(Lock& its) { its.last_error(); };
+class recursive_lock : public front::wrapper<Lock, front::levels> {
+    using base = front::wrapper<Lock, front::levels>;
 
 public:
-    /// The unit of a ttl.
-    using milliseconds = std::chrono::milliseconds;
+    /// Wraps `wrapped`, which must outlive this object.
+    explicit recursive_lock(Lock& wrapped)
+        : base{wrapped} {}
 
-    /// Wraps `wrapped`, which must not be locked yet and must outlive this object.
-    explicit recursive_lock(Lock& wrapped) noexcept
-        : lock_{wrapped} {}
-
-    /// Makes a lock of its own from these arguments (see Lock's constructor) and wraps it.
+    /// Makes a lock of its own from these arguments.
     template <class Conn, class... More>
         requires std::constructible_from<Lock, Conn&, std::string, lock_options, More...>
-    explicit recursive_lock(Conn& conn, std::string name, lock_options options = {}, More... more)
-        : own_{std::in_place, conn, std::move(name), std::move(options), std::move(more)...}
-        , lock_{*own_} {}
-    /// For several keys, wrap an existing multi_lock.
+    explicit recursive_lock(Conn& conn, const front::key_argument& key, const lock_options& options = {}, More... more)
+        : base{std::make_unique<Lock>(conn, key, options, std::move(more)...)} {}
+    /// For several keys, wrap a multi_lock.
     template <class Conn, class... More>
         requires std::constructible_from<Lock, Conn&, std::string, lock_options, More...>
-    recursive_lock(Conn&, detail::several_keys, lock_options = {}, More...) = delete;
-
+    recursive_lock(Conn&, detail::several_keys, const lock_options& = {}, More...) = delete;
     /// Gives a readable compile error if, for example, a URL is passed instead of a connection.
-    template <detail::not_a_connection Other>
-    explicit recursive_lock(Other&& other, const std::string&, const lock_options& = {})
-        : lock_{(detail::no_connection{other}, *own_)} {}
+    template <front::not_a_connection Other>
+    explicit recursive_lock(Other&& other, const front::key_argument&, const lock_options& = {})
+        : base{(front::no_connection{other}, std::unique_ptr<Lock>{})} {}
 
-    recursive_lock(const recursive_lock&) = delete;
-    recursive_lock& operator=(const recursive_lock&) = delete;
-
-    /// Releases the lock, even if it is locked several times. This calls unlock(), which may wait longer than a lock's destructor does.
-    ~recursive_lock() {
-        if (depth_ > 0) {
-            lock_.unlock();
-        }
-    }
-
-    /// The first level is locked as in Lock. Further levels are only counted, without I/O, even after a stop, and fail with
-    /// errc::not_held if the lease is over.
-    /// @{
-    using base::lock;
-    using base::try_lock;
-    using base::try_lock_for;
-    using base::try_lock_until;
-    /// @}
-
-    /// Unlocks one level. The last one releases the lock, as Lock::unlock() does. Does nothing if the lock is not held, or if it is a
-    /// process_lock that another thread owns.
+    /// Unlocks one level. The last one unlocks the wrapped lock.
     void unlock() noexcept {
-        if (may_let_go() && leaves_last()) {
-            lock_.unlock();
+        if (may_let_go()) {
+            let_go([](Lock& its) {
+                its.unlock();
+                return release_outcome::unknown;
+            });
         }
     }
 
-    /// Unlocks one level. The last one releases the lock, waits for the answer and returns it, as Lock::release()
-    /// does. After `unknown` you may call it again. Further levels return nothing.
-    std::optional<release_outcome> release() { return may_release() ? std::optional{lock_.release()} : std::nullopt; }
-    /// The same with an error code.
+    /// The same, but the last level is released as by Lock::release(). The others return nothing.
+    /// @{
+    std::optional<release_outcome> release() {
+        return release_by([](Lock& its) { return its.release(); });
+    }
     std::optional<release_outcome> release(std::error_code& ec) {
         ec.clear();
-        return may_release() ? std::optional{lock_.release(ec)} : std::nullopt;
+        return release_by([&](Lock& its) { return its.release(ec); });
     }
+    /// @}
 
-    /// Returns how many levels are locked.
-    std::size_t depth() const noexcept { return depth_; }
+    /// How many levels are locked.
+    std::size_t depth() const noexcept { return this->if_used() != nullptr ? this->if_used()->own.depth.load() : 0; }
 
-    /// As in Lock. All levels share one lease.
+    /// As in Lock, as far as that has them.
     /// @{
-    bool extend() { return lock_.extend(); }
-    bool extend(std::error_code& ec) { return lock_.extend(ec); }
-    bool extend(std::chrono::milliseconds ttl)
-        requires changes_ttl
-    {
-        return lock_.extend(ttl);
+    template <class... Arguments>
+    bool extend(Arguments&&... arguments) {
+        return this->wrapped().extend(std::forward<Arguments>(arguments)...);
     }
-    bool extend(std::chrono::milliseconds ttl, std::error_code& ec)
-        requires changes_ttl
-    {
-        return lock_.extend(ttl, ec);
-    }
-    bool owns_lock() const noexcept { return lock_.owns_lock(); }
+    bool owns_lock() const noexcept { return depth() > 0 && this->wrapped().owns_lock(); }
     explicit operator bool() const noexcept { return owns_lock(); }
-    lease_clock::time_point valid_until() const noexcept { return lock_.valid_until(); }
-    lease_clock::duration remaining() const noexcept { return lock_.remaining(); }
-    std::uint64_t fence() const { return lock_.fence(); }
-    bool fenced() const noexcept
-        requires shows_options
-    {
-        return lock_.fenced();
-    }
-    milliseconds min_hold() const noexcept
-        requires shows_options
-    {
-        return lock_.min_hold();
-    }
-    lease_clock::time_point unanswered_since() const noexcept
-        requires shows_outages
-    {
-        return lock_.unanswered_since();
-    }
-    lease_clock::time_point unanswered_since(detail::of_failed_call tag) const noexcept
-        requires shows_failures
-    {
-        return lock_.unanswered_since(tag);
-    }
-    std::string_view key() const noexcept { return lock_.key(); }
-    std::string_view token() const noexcept { return lock_.token(); }
-    std::stop_token stop_token() const { return lock_.stop_token(); }
-    loss_reason lost() const noexcept { return lock_.lost(); }
     release_outcome last_release() const noexcept
-        requires shows_release
+        requires requires(const Lock& its) { its.last_release(); }
     {
-        return lock_.last_release();
+        return this->wrapped().last_release();
     }
     std::string last_error() const
-        requires shows_error
+        requires requires(const Lock& its) { its.last_error(); }
     {
-        return is_refused_ ? complaint() : lock_.last_error();
+        return this->here().own.is_refused ? lost_lease().error().text : this->wrapped().last_error();
     }
     /// @}
 
 private:
-    bool acquire(const detail::wait_limit& limit, const std::stop_token& stop, std::error_code& ec, std::string* why) {
-        ec.clear();
-        if (depth_ == 0) {
-            depth_ = detail::acquire(lock_, limit, stop, ec, why) ? 1 : 0;
-            return depth_ > 0;
-        }
-        if (lock_.owns_lock()) {
-            ++depth_;
-            return true;
-        }
-        ec = errc::not_held;
-        is_refused_ = true;
-        if (why != nullptr) {
-            *why = "again " + complaint();
-        }
-        return false;
+    std::unexpected<front::error> lost_lease() const {
+        return front::fail(errc::not_held, this->key(), {}, "its lease was lost");
     }
-    std::string complaint() const { return detail::in_quotes(key()) + ": its lease was lost"; }
 
-    /// Unlocks one level and returns true if it was the last.
-    bool leaves_last() noexcept {
-        is_refused_ = false;
-        return depth_ > 0 && --depth_ == 0; // NOLINT(bugprone-inc-dec-in-conditions)
+    front::result<bool> acquire_lock(const front::wish& wanted) override {
+        if (!this->is_my_turn() || depth() == 0) {
+            auto got = this->in_turn(wanted, [&] { return front::inside::acquire(this->wrapped(), wanted); });
+            if (got.value_or(false)) {
+                this->here().own.depth = 1;
+            }
+            return got;
+        }
+        auto& levels = this->here().own;
+        if (!owns_lock()) {
+            levels.is_refused = true;
+            return lost_lease();
+        }
+        if (wanted.is_for_long && !this->facts_of_lease().is_renewed) {
+            return front::fail(errc::invalid_argument, this->key(), {},
+                               "an outer level holds a lease that is not renewed");
+        }
+        ++levels.depth;
+        return true;
     }
-    /// The same, or there is no level and the last release may be repeated. Another recursive_lock may hold the wrapped lock by now.
-    bool may_release() noexcept { return may_let_go() && depth_ > 0 ? leaves_last() : !lock_.owns_lock(); }
-    /// False if the wrapped lock would ignore this thread. Then the level has to stay, or the owner's unlock() would do nothing either.
+
+    /// If the wrapped lock would ignore this thread, the level has to stay for the one that holds it.
     bool may_let_go() const noexcept {
-        if constexpr (requires { lock_.may_let_go(); }) {
-            return lock_.may_let_go();
-        } else {
-            return true;
-        }
+        return depth() > 0 && (this->is_my_turn() || !this->facts_of_lease().is_thread_bound);
     }
 
-    std::optional<Lock> own_;
-    Lock& lock_;
-    std::size_t depth_ = 0;
-    bool is_refused_ = false; // an inner level, since the last unlock
+    template <class How>
+    std::optional<release_outcome> let_go(How how) {
+        auto& state = this->here();
+        state.own.is_refused = false;
+        if (--state.own.depth > 0) {
+            return std::nullopt;
+        }
+        const detail::scope_exit afterwards{[&] { state.turns.leave(); }};
+        return how(this->wrapped());
+    }
+
+    /// Without a level, the last release is repeated, unless another recursive_lock holds the wrapped lock by now.
+    template <class How>
+    std::optional<release_outcome> release_by(How how) {
+        if (may_let_go()) {
+            return let_go(how);
+        }
+        return this->has_state() && !this->wrapped().owns_lock() ? how(this->wrapped())
+                                                                 : std::optional<release_outcome>{};
+    }
 };
 
 } // namespace distlock

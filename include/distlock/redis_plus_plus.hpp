@@ -1,127 +1,140 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-/// For programs that use redis-plus-plus: locks over the `sw::redis::Redis` that is already there. Link redis-plus-plus and hiredis.
+/// Locks over the `sw::redis::Redis` that a program already has. Link redis-plus-plus and hiredis.
 
-#include "distlock/clock.hpp"
 #include "distlock/connection.hpp"
-#include "distlock/detail/fork.hpp"
 #include "distlock/error.hpp"
+#include "distlock/front/connection_definition.hpp"
 #include "distlock/reply.hpp"
-#include "distlock/transport/hiredis_reader.hpp"
+#include "distlock/transport/blocking_link.hpp"
 
 #include <sw/redis++/redis++.h>
 
+#include <cstddef>
 #include <exception>
+#include <memory>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
 #include <system_error>
 #include <utility>
+#include <vector>
 
 namespace distlock {
 
-/// A connection that a `sw::redis::Redis` makes, with its server or Sentinel, login and TLS. It does not come from the pool of
-/// redis-plus-plus: otherwise a thread that waits for a lock could keep the program, and even the lock's owner, from talking to the server.
+/// A connection that a `sw::redis::Redis` makes, with its server or Sentinel, login and TLS. It takes none from the
+/// pool of redis-plus-plus. All threads may use it at any time; a thread of its own sends their commands, one at a
+/// time, and renews leases.
 ///
 ///     sw::redis::Redis yours{"redis://127.0.0.1:6379?connect_timeout=1s&socket_timeout=2s"};
 ///     distlock::redis_plus_plus connection{yours};
 ///     distlock::redis_lock lock{connection, "orders:42"};
 ///
-/// **Set both time-outs.** redis-plus-plus has no deadlines, so a call on a lock can end later than its own deadline, by
-/// `connect_timeout` and `socket_timeout`. Both are unlimited by default: then a server that does not answer blocks the call for
-/// ever. With a `socket_timeout` of 2 s or more, the server wakes waiting threads; with a shorter one they have to ask more often.
-/// Each signal that the calling thread handles starts the `socket_timeout` anew (redisNetRead() in hiredis's net.c), so block the
-/// signals of interval timers there.
+/// **Set both time-outs.** They are unlimited by default. Then a connection that has gone silent is never replaced, and
+/// the destructor waits for it for ever.
 ///
-/// **A loss is reported as late as that**, while a watchdog over this class or the owner's extend() waits for the server. Work that only watches the
-/// stop token then goes on beside the next owner. So give the watchdog a hiredis_connection, and leave the renewals to it.
-///
-/// An attempt that has timed out, and that the network delivers later, still takes a free lock for its ttl. A hiredis_connection prevents that.
-///
-/// It only notices that the server has closed an idle connection when it sends the next command. inspect() and eval_if_held() do not repeat
-/// theirs, so they fail once with errc::unknown_outcome.
-///
-/// Connects at the first command, and reconnects after a problem. redis-plus-plus does not suppress SIGPIPE, so the
-/// program has to ignore it. Use this object in one thread at a time; any number of them can share one Redis.
-class redis_plus_plus {
+/// Waiters are not called, so they ask more often, and lock_options::replicas is not possible.
+class redis_plus_plus : public front::connection_base {
 public:
-    /// No I/O. `redis` must outlive this object and must have a pool. A Redis that a transaction or a pipeline returned has none.
-    explicit redis_plus_plus(sw::redis::Redis& redis) noexcept
-        : redis_{redis} {}
+    /// No I/O. `redis` must outlive this object and its locks, and must have a pool. One that a transaction or a
+    /// pipeline has returned has none.
+    explicit redis_plus_plus(sw::redis::Redis& redis, adapter_options options = {})
+        : connection_base{transport::blocking_blueprint([&redis] { return std::make_shared<adapter>(redis); },
+                                                        "a sw::redis::Redis", true, options)} {}
 
-    redis_plus_plus(const redis_plus_plus&) = delete;
-    redis_plus_plus& operator=(const redis_plus_plus&) = delete;
-    ~redis_plus_plus() = default;
+    /// One more connection to the same server.
+    redis_plus_plus another() const { return redis_plus_plus{home()->plan}; }
 
-    /// See connection.hpp. The call can end later than the deadline, by the time-outs of redis-plus-plus.
-    reply execute(std::span<const std::string_view> argv, lease_clock::time_point deadline, std::error_code& ec) {
-        if (!process_.is_current()) {
-            drop(); // in a forked child this only closes the descriptor
-            process_.renew();
-        }
-        ec = errc::unreachable;
-        try {
-            if (!own_) {
-                own_.emplace(redis_.pipeline().redis());
-            }
-            if (lease_clock::now() >= deadline) {
-                reason_ = "no time left to send the command";
-                return {};
-            }
-            ec = errc::unknown_outcome;
-            const auto raw = own_->command(argv.begin(), argv.end());
-            if (auto answer = detail::hiredis_reader::converted(*raw)) {
-                ec.clear();
-                return std::move(*answer);
-            }
-            ec = errc::protocol;
-            reason_ = "the reply has an unknown type";
-        } catch (const sw::redis::MovedError& answer) { // its text lacks the code
-            return refusal("MOVED ", answer, ec);
-        } catch (const sw::redis::AskError& answer) {
-            return refusal("ASK ", answer, ec);
-        } catch (const sw::redis::ReplyError& answer) {
-            return refusal("", answer, ec);
-        } catch (const sw::redis::Error& trouble) {
-            constexpr std::string_view one_word = "No Error Prefix: "; // see parse_error() in its errors.cpp
-            reason_ = trouble.what();
-            if (reason_.starts_with(one_word)) {
-                ec.clear();
-                return reply::error(reason_.substr(one_word.size()));
-            }
-        } catch (...) { // out of memory: the reply may still come
-            drop();
-            throw;
-        }
-        drop();
-        return {};
-    }
-
-    /// Closes the connection; the next command reconnects.
-    void drop() noexcept { own_.reset(); }
-    /// One more connection to the same server, not yet connected.
-    redis_plus_plus another() const noexcept { return redis_plus_plus{redis_}; }
-
-    /// See connection.hpp.
-    const void* unshared() const noexcept { return this; }
-    /// See connection.hpp.
-    std::string_view address() const noexcept { return "a sw::redis::Redis"; }
-    /// See connection.hpp.
-    std::string_view last_error() const noexcept { return reason_; }
+protected:
+    /// For another() and pool.
+    explicit redis_plus_plus(engine::blueprint plan)
+        : connection_base{std::move(plan)} {}
 
 private:
-    /// The server's error reply, to the login or to the command.
-    static reply refusal(std::string code, const std::exception& answer, std::error_code& ec) {
-        ec.clear();
-        return reply::error(std::move(code) + answer.what());
-    }
+    /// hiredis does not suppress SIGPIPE, but this only runs on a thread that blocks all signals.
+    class adapter final : public transport::blocking_transport {
+    public:
+        explicit adapter(sw::redis::Redis& redis) noexcept
+            : redis_{redis} {}
 
-    sw::redis::Redis& redis_;
-    std::optional<sw::redis::Redis> own_; // uses one connection, which it owns
-    detail::process_mark process_{};
-    std::string reason_;
+        reply execute(std::span<const std::string_view> argv, time_point /*deadline*/, std::error_code& ec) override {
+            ec = errc::unreachable;
+            try {
+                if (!own_) {
+                    own_.emplace(redis_.pipeline().redis());
+                }
+                ec = errc::unknown_outcome;
+                if (auto answer = converted(*own_->command(argv.begin(), argv.end()))) {
+                    ec.clear();
+                    return std::move(*answer);
+                }
+                ec = errc::protocol;
+                reason_ = "the reply has an unknown type";
+            } catch (const sw::redis::MovedError& answer) { // its text lacks the code
+                return refusal("MOVED ", answer.what(), ec);
+            } catch (const sw::redis::AskError& answer) {
+                return refusal("ASK ", answer.what(), ec);
+            } catch (const sw::redis::ReplyError& answer) {
+                return refusal("", answer.what(), ec);
+            } catch (const sw::redis::Error& trouble) {
+                constexpr std::string_view one_word = "No Error Prefix: "; // see parse_error() in its errors.cpp
+                reason_ = trouble.what();
+                if (reason_.starts_with(one_word)) {
+                    return refusal("", reason_.substr(one_word.size()), ec);
+                }
+            } catch (...) { // out of memory: the reply may still come
+                drop();
+                throw;
+            }
+            drop();
+            return {};
+        }
+
+        std::string last_error() const override { return reason_; }
+        void drop() override { own_.reset(); }
+
+    private:
+        /// The server's error reply, to the login or to the command.
+        static reply refusal(const char* code, const std::string& text, std::error_code& ec) {
+            ec.clear();
+            return reply::error(code + text);
+        }
+
+        /// Nothing for the types that only RESP3 has.
+        static std::optional<reply> converted(const redisReply& raw) {
+            switch (raw.type) {
+            case REDIS_REPLY_NIL:
+                return reply::nil();
+            case REDIS_REPLY_INTEGER:
+                return reply::integer(raw.integer);
+            case REDIS_REPLY_STATUS:
+                return reply::status({raw.str, raw.len});
+            case REDIS_REPLY_STRING:
+                return reply::string({raw.str, raw.len});
+            case REDIS_REPLY_ERROR:
+                return reply::error({raw.str, raw.len});
+            case REDIS_REPLY_ARRAY:
+                break;
+            default:
+                return std::nullopt;
+            }
+            std::vector<reply> elements;
+            for (const redisReply* const each : std::span{raw.element, raw.elements}) {
+                auto element = converted(*each);
+                if (!element) {
+                    return std::nullopt;
+                }
+                elements.push_back(std::move(*element));
+            }
+            return reply::array(std::move(elements));
+        }
+
+        sw::redis::Redis& redis_;
+        std::optional<sw::redis::Redis> own_; // has one connection, which it owns
+        std::string reason_;
+    };
 };
 
 static_assert(connection<redis_plus_plus>);

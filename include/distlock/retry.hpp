@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-#include "distlock/detail/needs_cxx20.hpp"
+#include "distlock/detail/needs_cxx23.hpp"
 
 #include <algorithm>
 #include <chrono>

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: MIT
 #include "silent_connection.hpp"
 
-#include <distlock/fair_lock.hpp>
 #include <distlock/inspect.hpp>
 #include <distlock/multi_lock.hpp>
 #include <distlock/mutex.hpp>
@@ -19,7 +18,6 @@ void use(conn& server, const distlock::server& any, const char* first, const cha
     distlock::redis_lock range{server, {first, last}};
 #ifdef REJECT
     distlock::redis_lock<conn> lock(server, {"a", "bc"});                                       // says: ambiguous
-    distlock::fair_lock<conn> fair(server, {"a", "bc"}, {.fenced = true});                      // says: ambiguous
     distlock::read_write_lock<conn> shared(server, {"a", "bc"});                                // says: ambiguous
     distlock::semaphore<conn> some(server, {"a", "bc"}, 2);                                     // says: ambiguous
     distlock::process_lock<plain> all(server, {"a", "bc"});                                     // says: ambiguous
@@ -37,7 +35,7 @@ void use(conn& server, const distlock::server& any, const char* first, const cha
     distlock::recursive_lock<plain> again{server, "a", {}, distlock::retry::backoff{}};
     distlock::mutex older{any, {"a"}};
     distlock::redis_lock lock{server, {"a"}};
-    distlock::fair_lock fair{server, {"abc", 2}, {.fenced = true}};
+    distlock::redis_lock part{server, {"abc", 2}, {.fenced = true}};
     distlock::read_write_lock shared{server, "a"};
     distlock::semaphore some{server, "a", 2};
 #endif

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: MIT
 #include "silent_connection.hpp"
 
-#include <distlock/fair_lock.hpp>
 #include <distlock/inspect.hpp>
 #include <distlock/process_lock.hpp>
 #include <distlock/recursive_lock.hpp>
@@ -20,7 +19,7 @@ void use([[maybe_unused]] silent_connection& server, [[maybe_unused]] redisConte
 #ifdef REJECT
     distlock::redis_lock lock{"redis://127.0.0.1", "key"};                             // says: pass a connection
     distlock::redis_lock slow{url, "key", {.ttl = 5s}, distlock::retry::sleep{200ms}}; // says: pass a connection
-    distlock::fair_lock fair{context, "key", {.ttl = 5s}};                             // says: pass a connection
+    distlock::redis_lock some{context, "key", {.ttl = 5s}};                            // says: pass a connection
     distlock::watchdog watchdog{silent_connection{}};                                  // says: pass a connection
     distlock::inspect("a", "key");                                                     // says: pass a connection
     distlock::process_lock<lock_type> shared{"ab", "key"};                             // says: pass a connection
@@ -28,7 +27,7 @@ void use([[maybe_unused]] silent_connection& server, [[maybe_unused]] redisConte
 #else
     distlock::redis_lock lock{server, "key"};
     distlock::redis_lock slow{server, "key", {.ttl = 5s}, distlock::retry::sleep{200ms}};
-    distlock::fair_lock fair{server, "key", {.ttl = 5s}};
+    distlock::redis_lock some{server, "key", {.ttl = 5s}};
     distlock::watchdog watchdog{server};
     distlock::inspect(server, "key");
     distlock::process_lock<lock_type> shared{server, "key"};

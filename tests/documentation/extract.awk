@@ -1,26 +1,33 @@
 # SPDX-License-Identifier: MIT
 #
-# awk [-v without=<word>,<word>...] -f extract.awk <guide>...
-# Turns every snippet (```cpp) in the guides into a function, and generates a list of them. Skips snippets that contain
-# one of the given words, and whole programs with a main(), which are in examples/. Also extracts the ACL SETUSER rule
-# as a string.
-function finish() {
-    if (code !~ /int main/ && (without == "" || code !~ without)) {
-        gsub(/"redis:\/\/127\.0\.0\.1:6379"/, "url", code)
-        printf "static void snippet_%d([[maybe_unused]] distlock::pool<>& redis) {{\n#line %d \"%s\"\n%s}}\n", ++count, first, file, code
-        list = list sprintf("    {\"%s:%d\", snippet_%d},\n", file, first, count)
+# awk -f extract.awk <page>...
+# Turns the C++ in these pages into functions, and lists them, and the rules for access rights too. A snippet with a
+# main() is a whole program, and one with co_await is the body of a coroutine.
+function finish(    place) {
+    gsub(/"redis:\/\/127\.0\.0\.1:6379"/, "url", code)
+    place = sprintf("#line %d \"%s\"\n", first, FILENAME)
+    printf "namespace snippet_%d {\n", ++count
+    if (sub(/int main\(\)/, "int program()", code)) {
+        sub(/\n\} catch/, "\n    return 0; } catch", code)
+        printf "%s%svoid run(distlock::pool<>&) { expect_success(program()); }\n", place, code
+    } else if (code ~ /co_await/) {
+        printf "asio::awaitable<void> body(distlock::asio_pool& redis) {{\n%s%s}}\n", place, code
+        print "void run(distlock::pool<>&) { run_coroutine(body); }"
+    } else {
+        printf "void run([[maybe_unused]] distlock::pool<>& redis) {{\n%s%s}}\n", place, code
     }
+    print "}"
+    snippets = snippets sprintf("    {\"%s:%d\", snippet_%d::run},\n", FILENAME, first, count)
     code = ""
 }
-BEGIN { gsub(",", "|", without); print "#include \"documentation/frame.hpp\"" }
-FNR == 1 { file = FILENAME; sub(/.*\/distlock\//, "distlock/", file); inside = 0 }
-/^```cpp$/ { inside = 1; first = FNR + 1; next }
+BEGIN { print "#include \"documentation/frame.hpp\"\nnamespace distlock_manual {" }
+/^```(cpp|c\+\+)$/ { inside = 1; first = FNR + 1; next }
 /^```$/ && inside { inside = 0; finish(); next }
-inside { code = code $0 "\n" }
-/^ACL SETUSER/ { is_rule = 1 }
-/^```$/ { is_rule = 0 }
+inside { code = code (/^#include/ ? "" : $0) "\n" }
+/^ACL SETUSER/ { is_rule = 1; rule = "" }
+/^```$/ && is_rule { is_rule = 0; rules = rules sprintf("    {\"%s\", R\"(%s)\"},\n", FILENAME, rule) }
 is_rule { rule = rule $0 " " }
 END {
-    printf "const std::string access_rule{R\"(%s)\"};\n", rule
-    printf "const std::vector<snippet> snippets{\n%s};\n", list
+    printf "std::vector<snippet> snippets() { return {\n%s}; }\n", snippets
+    printf "std::vector<access_rule> access_rules() { return {\n%s}; }\n}\n", rules
 }

@@ -35,7 +35,8 @@ eventually unlocked
 echo nonsense >visits-unreadable
 ln -s no/such/folder visits-unwritable
 for customer in unreadable unwritable; do
-    expect "the status if the file is $customer" "$(get "${ports[0]}" /customers/$customer | awk 'NR == 1 { print $2 }')" 503
+    status=$(get "${ports[0]}" /customers/$customer | awk 'NR == 1 { print $2 }')
+    expect "the status if the file is $customer" "$status" 503
 done
 
 # The log names the key and the server's reason.

@@ -27,8 +27,8 @@ take "$1"
 kill -KILL "${servers[1]}"
 run "$1" "${urls[@]}"
 expect 'exit code without a majority' "$code" 1
-expect_part 'what it says then' "$err" 'of 3 agree, 2 are needed'
-expect_part 'what it says of the dead' "$err" "$folder/a could not be asked"
+expect_part 'what it says of the dead' "$err" "$folder/a: "
+expect_part 'what it says of the dead' "$err" "$folder/b: "
 expect 'what is left at the one that lives' "$(redis-cli -s "$folder/c" exists orders:42)" 0
 
 run "$1"

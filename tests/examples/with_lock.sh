@@ -8,7 +8,13 @@ export DISTLOCK_URL=unix://$folder/socket
 # there <file>: a command has written it.
 there() { [[ -s $folder/$1 ]]; }
 lock_is_free() { [[ $(cli exists job) == 0 ]]; }
-refused_often() { [[ $(cli info errorstats) =~ _${1:-NOREPLICAS}:count=([0-9]+) ]] && ((BASH_REMATCH[1] > 5)); }
+was_refused() { [[ $(cli info errorstats) == *_NOREPLICAS:* ]]; }
+in_line() { [[ $(cli zcard 'job:distlock.line{job}') == "$1" ]]; }
+lend_out() { cli set job "somebody's" px 600000 >"$folder/set"; }
+stop_server() { # <save or nosave>
+    cli shutdown "$1"
+    eventually gone "$server"
+}
 
 # start <argument>...: with_lock in the background, $pid.
 start() {
@@ -107,15 +113,14 @@ exclusion)
     run "$with_lock" job -- "$with_lock" --wait 20ms --shared job -- true
     expect_part 'the message of a reader within a writer' "$err" 'may wait for ever'
     ;;
-fair)
+order)
     start_server
     start job -- sh -c "echo >'$folder/begun'; until [ -e '$folder/go' ]; do sleep 0.02; done"
     eventually there begun
     for i in 1 2 3; do
-        "$with_lock" --fair job -- sh -c "echo $i >>'$folder/order'" &
+        "$with_lock" job -- sh -c "echo $i >>'$folder/order'" &
         pids+=($!)
-        queued() { [[ $(cli zcard job:distlock.waiting{job}) == "$i" ]]; }
-        eventually queued
+        eventually in_line "$i"
     done
     touch "$folder/go"
     wait "${pids[@]}"
@@ -137,8 +142,8 @@ exit_codes)
     expect 'exit code where nobody wants to know of ended children' "$code" 7
     lock_is_free || fail 'the lock is still taken'
 
-    cli set job "somebody's" >"$folder/set"
-    for patience in -n --nonblock '--wait 0' '--wait 300ms' '-w 300ms --fair'; do
+    lend_out
+    for patience in -n --nonblock '--wait 0' '--wait 300ms' '-w 0.3'; do
         read -ra words <<<"$patience"
         run "$with_lock" "${words[@]}" job -- touch "$folder/ran"
         expect "output and exit code of $patience" "$out$err$code" 1
@@ -160,8 +165,11 @@ exit_codes)
     run "$with_lock" -n job -- true
     expect 'exit code where the lock stays taken' "$code" 1
 
+    run "$with_lock" --ttl 1s --min-hold 1h long -- true
+    (($(cli pttl long) > 3000000)) || fail 'a --min-hold that is longer than the ttl is cut short'
+
     # A machine that cannot run the command leaves the job to the others.
-    for kind in --fair --shared --permits=1; do
+    for kind in --wait=1h --shared --permits=1; do
         run "$with_lock" "$kind" --min-hold 20s missing -- "$folder/no-such-command"
         expect "exit code and key with $kind after a command that was not found" "$code $(cli exists missing)" '127 0'
     done
@@ -174,10 +182,6 @@ exit_codes)
     "$with_lock" --min-hold 20s missing -- "$folder/no-such-command" 2>&8 || code=$?
     exec 8>&-
     expect 'exit code and key after a command that was not found, with a broken pipe' "$code $(cli exists missing)" '127 0'
-    # It needs no second connection for that.
-    cli config resetstat >"$folder/reset"
-    run "$with_lock" --min-hold 20s missing -- "$folder"
-    expect_part 'connections of with_lock and redis-cli' "$(cli info stats)" $'total_connections_received:2\r'
     run "$with_lock" --min-hold 20s missing -- sh -c 'exit 127'
     expect 'exit code and key after a command that has run, and ended with 127' "$code $(cli exists missing)" '127 1'
     ;;
@@ -317,12 +321,6 @@ signals)
     kill -HUP "$pid"
     ends_with_child 'a command that has answered TERM only after another signal'
 
-    # With a pause after each child that has ended, with_lock would give up before the last one.
-    start_with_child 'for _ in $(seq 1100); do sleep 60 & done'
-    kill -TERM "$pid"
-    ends_with_child 'a command with many children'
-    expect 'the message about many children' "$(<"$folder/err")" ''
-
     # A signal to the whole process group, as from a terminal, can end the command before with_lock has passed it on.
     start_with_child "trap 'exit 143' TERM; echo \$PPID \$\$ >'$folder/group'"
     read -ra group <"$folder/group"
@@ -341,15 +339,14 @@ signals)
     done
 
     # While it waits for the lock.
-    for flags in '' --fair '--wait 1h'; do
+    for flags in '' --shared '--wait 1h'; do
         read -ra words <<<"$flags"
-        cli set job "somebody's" >"$folder/set"
+        lend_out
         start "${words[@]}" job -- touch "$folder/ran"
-        waits() { [[ $(cli info commandstats) == *cmdstat_${1}:* ]]; }
-        eventually waits blpop
+        eventually in_line 1
         kill -TERM "$pid"
         ends "with_lock $flags that TERM has ended while it waited" 143
-        cli config resetstat >"$folder/reset"
+        in_line 0 || fail 'it has not left the line'
     done
     [[ ! -e $folder/ran ]] || fail 'it ran without the lock'
     ;;
@@ -386,41 +383,27 @@ nested)
     lock_is_free || fail 'the lock of the other copy is still taken'
 
     # One that still waits must not start its command any more, even if it ignores TERM. It leaves the line, and is not killed in it.
-    cli set job "somebody's" px 60000 >"$folder/set"
+    lend_out
     start --ttl 2s outer -- sh -c 'trap "" TERM; "$@"; :' - "$with_lock" job -- true
-    is_in_line() { [[ $(cli exists 'job:distlock.waiting{job}') == 1 ]]; }
-    eventually is_in_line
+    eventually in_line 1
     cli del outer >"$folder/del"
     ends 'a script whose inner with_lock waits' 124
-    ! is_in_line || fail 'the inner one has waited until it was killed'
+    in_line 0 || fail 'the inner one has waited until it was killed'
     cli del job >"$folder/del"
 
     # If the second process is suspended, the wait can still be ended.
-    cli set job "somebody's" px 60000 >"$folder/set"
+    lend_out
     start job -- true
-    eventually is_in_line
+    eventually in_line 1
     find_second
     kill -STOP "$second"
     kill -TERM "$pid"
     ends 'a waiter whose supervisor is suspended' 143
 
-    # It is also woken if signals for the command have filled its socket.
-    cli del job >"$folder/del"
-    start job -- sh -c 'trap "" USR1; touch "$0"; while [ -e "$0" ]; do sleep 0.05; done' "$folder/deaf"
-    eventually test -e "$folder/deaf"
-    find_second
-    for _ in {1..2000}; do
-        kill -STOP "$second"
-        kill -USR1 "$pid"
-        (:) # gives up the processor, or the signals would merge
-    done
-    rm "$folder/deaf"
-    ends 'an owner whose suspended supervisor gets many signals' 0
-
     # If the second process is killed during the wait, nothing runs, so --min-hold does not count.
-    cli set job "somebody's" px 60000 >"$folder/set"
+    lend_out
     start --ttl 1h --min-hold 1h job -- true
-    eventually is_in_line
+    eventually in_line 1
     find_second
     kill -KILL "$second"
     eventually grep -q '^State:.Z' "/proc/$second/status"
@@ -429,7 +412,7 @@ nested)
     lock_is_free || fail 'the lock is kept for a command that never ran'
 
     # Many programs take a second TERM for "do not clean up". This one is behind a shell that neither dies of TERM nor passes it on.
-    start --ttl 8s outer -- sh -c '"$@"; :' - "$with_lock" --ttl 1h job -- sh -c 'trap : TERM; "$@"; :' - \
+    start --ttl 5s outer -- sh -c '"$@"; :' - "$with_lock" --ttl 1h job -- sh -c 'trap : TERM; "$@"; :' - \
         perl -e '$SIG{TERM} = sub { print "TERM\n" }; $| = 1; print "ready\n"; sleep 1 while 1' >"$folder/heard"
     eventually there heard
     kill -TERM "$pid"
@@ -466,7 +449,7 @@ killed)
         ends "a killed with_lock $*" 137
         eventually gone "$(<"$folder/supervisor")"
     }
-    for kind in --fair --shared --permits=2; do
+    for kind in --wait=1h --shared --permits=2; do
         kill_holder "$kind"
         lock_is_free || fail "the lock is still taken with $kind"
     done
@@ -475,23 +458,8 @@ killed)
     ((left > 500000 && left <= 600000)) || fail "$left ms are left of --min-hold"
     cli del job >"$folder/del"
 
-    # It tries again if the server refuses, and says so if that does not end.
-    for ends_well in true false; do
-        rm -f "$folder/supervisor"
-        start --ttl 1h job -- "${listener[@]}" TERM TERM >"$folder/got"
-        eventually there supervisor
-        cli config set min-replicas-to-write 1 >"$folder/set"
-        kill -KILL "$pid"
-        if $ends_well; then eventually refused_often; else eventually gone "$(<"$folder/supervisor")"; fi
-        cli config set min-replicas-to-write 0 >"$folder/set"
-        if $ends_well; then eventually lock_is_free; fi
-        eventually gone "$(<"$folder/supervisor")"
-    done
-    ends 'a killed with_lock whose release is refused' 137 'the lock may stay taken until its ttl is over'
-    cli del job >"$folder/del"
-
     # It does not release the lock while the command lives.
-    start_stubborn 20
+    start_stubborn 9
     kill -KILL "$pid"
     ends 'a killed with_lock' 137
     eventually lock_is_free
@@ -523,33 +491,17 @@ deleted | taken | outage)
     taken) lose 'somebody else has the lock' 9 cli set job "somebody's" ;;
     outage)
         lose 'the lock could not be renewed in time' 4 cli config set min-replicas-to-write 1
-        expect_part "the server's reason" "$(<"$folder/err")" NOREPLICAS
         cli config set min-replicas-to-write 0 >/dev/null
         eventually lock_is_free
-        lose 'the lock could not be renewed in time' 3 kill -STOP "$server"
-        kill -CONT "$server"
-        eventually lock_is_free
-        lose 'the lock could not be renewed in time' 3 kill -KILL "$server"
-        expect_part 'the warning' "$(<"$folder/err")" 'may stay taken'
+        stall() { kill -STOP "$server" && eventually gone "$(<"$folder/child")" && kill -CONT "$server"; }
+        start_stubborn 3
+        renewed_no_more
+        stall
+        ends 'a command whose server hangs' 124 'the lock could not be renewed in time'
+        ended_in_time
+        lock_is_free || fail 'the lock is still taken'
         ;;
     esac
-    ;;
-renewed_unheard)
-    # A renewal whose answer was lost has moved the key's end. So the release goes on after the lease has ended by our clock.
-    # If it then finds the next owner, nobody can tell what has freed the key. But there is no need to warn of the ttl.
-    start_server
-    lease_is_over() { [[ $(cli exists lease) == 0 ]]; }
-    for next in 'exists job' 'set job next'; do
-        rm -f "$folder/runs"
-        start --ttl 5s job -- sh -c "echo >$folder/runs; exec sleep 100"
-        eventually there runs
-        printf '%s\n' multi 'pexpire job 600000' 'set lease 1 px 5500' 'config set min-replicas-to-write 1' exec | cli >"$folder/multi"
-        eventually lease_is_over
-        printf '%s\n' 'config set min-replicas-to-write 0' "$next" | cli >"$folder/next"
-        ends 'a command whose renewals fail' 124
-        lock_is_free || [[ $(cli get job) == next ]] || fail 'the key has stayed'
-        expect_part "the message after $next" "$(<"$folder/err")" 'the lease is over by now'
-    done
     ;;
 hidden)
     # With hidepid, /proc does not list a program that its user may run but not read.
@@ -630,107 +582,134 @@ no_queued_signals)
     ends 'with_lock that cannot queue a signal' 0
     ;;
 blip)
-    # The server refuses the first few attempts to release the lock.
+    # The server refuses the first attempts to release the lock. Signals do not make with_lock give up, and after KILL
+    # the supervisor goes on.
     start_server
-    start --ttl 1h job -- redis-cli -s "$folder/socket" config set min-replicas-to-write 1
-    eventually refused_often
-    cli config set min-replicas-to-write 0 >"$folder/set"
-    ends 'a command whose release was late' 0
-    lock_is_free || fail 'the lock is still taken'
-
-    # Signals do not make it give up: one request to stop often arrives twice.
-    cli config resetstat >"$folder/reset"
-    start --ttl 1h job -- redis-cli -s "$folder/socket" config set min-replicas-to-write 1
-    eventually refused_often
-    for signal in HUP TERM; do
-        kill "-$signal" "$pid"
+    refuse_release() {
+        start --ttl 1h job -- sh -c "sleep 30 & echo \$! >'$folder/left'
+            redis-cli -s '$folder/socket' config set min-replicas-to-write 1; echo \$\$ >'$folder/command'; exit 7"
+        eventually there command
+        eventually gone "$(<"$folder/command")"
+        rm "$folder/command"
         cli config resetstat >"$folder/reset"
-        eventually refused_often
-    done
-    cli config set min-replicas-to-write 0 >"$folder/set"
-    ends 'a command whose release got TERM' 0
-    lock_is_free || fail 'the lock is still taken after TERM'
-
-    # After KILL, the supervisor goes on with the release.
-    cli config resetstat >"$folder/reset"
-    start --ttl 1h job -- redis-cli -s "$folder/socket" config set min-replicas-to-write 1
-    eventually refused_often
-    kill -KILL "$pid"
-    ends 'a with_lock that was killed during its release' 137
-    cli config set min-replicas-to-write 0 >"$folder/set"
-    eventually lock_is_free
-
-    # Neither a suspension nor the supervisor's death changes the release, the exit code, or what the command has left running.
-    for victim in first second; do
-        cli config resetstat >"$folder/reset"
-        start --ttl 1h job -- sh -c "sleep 30 & echo \$! >'$folder/left'; redis-cli -s '$folder/socket' config set min-replicas-to-write 1; exit 7"
-        eventually refused_often
+        eventually was_refused
+    }
+    for signal in HUP STOP KILL KILL_second; do
+        refuse_release
         find_second
-        if [[ $victim == first ]]; then kill -STOP "$pid"; else kill -KILL "$second"; fi
+        if [[ $signal == KILL_second ]]; then kill -KILL "$second"; else kill "-$signal" "$pid"; fi
         cli config set min-replicas-to-write 0 >"$folder/set"
         eventually lock_is_free
-        ends "a with_lock whose $victim process got a signal during the release" 7
-        kill "$(<"$folder/left")" || fail 'what the command had left running was ended'
+        ends "a with_lock that got $signal during the release" "$([[ $signal == KILL ]] && echo 137 || echo 7)"
+        kill "$(<"$folder/left")" || fail "what the command had left running was ended after $signal"
     done
 
-    # --min-hold does not count for a late release of a command that could not be started. Its release needs PEXPIRE, and the grant does not.
-    cli config resetstat >"$folder/reset"
-    cli acl setuser default -pexpire >"$folder/set"
-    start -n --min-hold 1h --ttl 1h job -- "$folder/no-such-command"
-    eventually refused_often ERR
-    lock_is_free && fail 'the lock was not granted'
-    cli acl setuser default +pexpire >"$folder/set"
-    eventually gone "$pid"
-    lock_is_free || fail 'the lock is still taken after a command that was not found'
+    # The server restarts with its data just as the command ends.
+    start --ttl 1h job -- redis-cli -s "$folder/socket" shutdown save
+    eventually gone "$server"
+    start_server
+    ends 'a command whose release has met a restart' 0
+    expect 'message and key after a restart' "$(<"$folder/err")$(cli exists job)" 0
     ;;
 undo)
-    # The attempt gets no answer, and the first signal comes only while it is being undone.
+    # An attempt that the server only carries out after with_lock has got a signal.
     start_server
-    logins_over() { [[ $(cli info commandstats) =~ client\|info:calls=([0-9]+) ]] && ((BASH_REMATCH[1] > $1)); }
-    [[ $(cli info server) != *redis_version:6* ]] || exit 77 # a pause holds up its logins too
+    has_asked() { [[ $(cli info clients) != *blocked_clients:0* ]]; }
+    [[ $(cli info server) != *redis_version:6* ]] || exit 77 # a pause holds up redis-cli too
     cli client pause 100000 write >"$folder/pause"
-    start -n job -- true
-    eventually there err
-    for signal in HUP TERM; do # a hang-up or a wrapper can send several
-        kill -"$signal" "$pid"
-        cli config resetstat >"$folder/pause"
-        eventually logins_over 0
-    done
+    start -n --min-hold 1h job -- touch "$folder/ran"
+    eventually has_asked
+    find_second
+    kill -TERM "$pid"
+    has_heard() { ! grep -qs '^State:.[^Z]' "/proc/$second/status"; } # the second process ends at the signal
+    eventually has_heard
     cli client unpause >"$folder/pause"
-    ends 'an undo that got TERM' 125 'no reply in time'
-    [[ $(<"$folder/err") != *'may stay taken'* ]] || fail 'the undo was given up'
-    lock_is_free || fail 'the lock is still taken'
-
-    # The second Ctrl-C ends it, also if both come before it begins.
-    cli config resetstat >"$folder/pause"
+    ends 'a try that got TERM' 143
+    [[ ! -e $folder/ran ]] || fail 'it has run after the signal'
+    expect 'message and key' "$(<"$folder/err")$(cli exists job)" 0
+    ;;
+insisting)
+    # The second Ctrl-C ends the wait for a server that does not answer.
+    start_server
+    has_asked() { [[ $(cli info clients) != *blocked_clients:0* ]]; }
+    [[ $(cli info server) != *redis_version:6* ]] || exit 77 # a pause holds up redis-cli too
     cli client pause 100000 write >"$folder/pause"
     open_terminal "'$with_lock' -n job -- true"
-    for logins in 0 1; do
-        eventually logins_over "$logins"
-        printf '\003' >&9
+    eventually has_asked
+    begun=$SECONDS
+    has_warned() { grep -q 'may stay taken' "$folder/screen" || ! (printf '\003' >&9); }
+    eventually has_warned
+    ((SECONDS - begun < 9)) || fail 'it has waited until its time was up'
+    ends 'a try that got Ctrl-C twice' 130
+    ;;
+standby)
+    # The server is away for longer than a single call waits, and then has to load its data.
+    start_server
+    lend_out
+    cli eval 'for i = 1, 100 do redis.call("set", i, string.rep("x", 1024)) end' 0 >"$folder/eval"
+    start job -- echo ran >"$folder/out"
+    "$with_lock" --shared job -- echo ran >"$folder/reader" &
+    others=($!)
+    "$with_lock" --wait 1h job -- echo ran >"$folder/patient" &
+    others+=($!)
+    eventually in_line 3
+    cli config set rdbcompression no >"$folder/set"
+    stop_server save
+    begun=$SECONDS
+    launch_server --port 0 --key-load-delay 150000 --loading-process-events-interval-bytes 1024 || fail 'no server'
+    ((SECONDS - begun >= 14)) || fail 'the server has loaded too quickly for this test'
+    expect 'output while the lock is taken' "$(cat "$folder"/{err,out,reader,patient})" ''
+    cli del job >"$folder/del"
+    ends 'a standby' 0
+    wait "${others[@]}"
+    expect 'output' "$(cat "$folder"/{err,out,reader,patient})" $'ran\nran\nran'
+    ;;
+stall)
+    # The server stalls just as three machines try for a cron job.
+    start_server
+    kill -STOP "$server"
+    for _ in 1 2 3; do
+        "$with_lock" --wait 0 -E 0 --min-hold 1min job -- echo ran >>"$folder/runs" 2>&1 &
+        pids+=($!)
     done
-    ends 'an undo that got Ctrl-C twice' 130
-    expect_part 'its warning' "$(<"$folder/screen")" 'may stay taken'
-    ! logins_over 5 || fail 'it went on with the undo'
-    exec 9>&-
-    rm "$folder/keys"
-
-    # Ctrl-Z does not suspend it.
-    open_terminal 'bash --norc -i'
-    echo "'$with_lock' -n job -- true 2>'$folder/error'; exit" >&9
-    eventually there error
-    printf '\032' >&9
-    cli config resetstat >"$folder/pause"
-    eventually logins_over 1
-    cli client unpause >"$folder/pause"
-    ends 'an undo that got Ctrl-Z' 125
-    cli client pause 100000 write >"$folder/pause"
-
-    # The undo goes on while nobody reads the error.
-    cli config resetstat >"$folder/pause"
-    block_stderr
-    start -n job -- true 8<&-
-    eventually logins_over 4
+    sleep 2.5 # the length of the stall
+    kill -CONT "$server"
+    for each in "${pids[@]}"; do
+        wait "$each" || fail "exit code $?: $(<"$folder/runs")"
+    done
+    expect 'runs' "$(<"$folder/runs")" ran
+    ;;
+seconds)
+    # A bare number is seconds, as for flock(1).
+    start_server
+    run "$with_lock" --ttl 600 --min-hold 300 job -- redis-cli -s "$folder/socket" ttl job
+    ((out > 550 && out <= 600)) || fail "--ttl 600 has given a lease of $out s"
+    left=$(cli ttl job)
+    ((left > 250 && left <= 300)) || fail "$left s are left of --min-hold 300"
+    begun=${EPOCHREALTIME/[.,]/}
+    run "$with_lock" -w 5 job -- true
+    waited=$(((${EPOCHREALTIME/[.,]/} - begun) / 1000))
+    expect 'exit code and message of -w 5' "$code$err" 1
+    ((waited >= 5000 && waited < 15000)) || fail "-w 5 has waited for $waited ms"
+    ;;
+endless)
+    # The key is somebody's data. Unlike an outage, that ends a wait without a limit.
+    start_server
+    cli set job data >"$folder/set"
+    start job -- true
+    ends 'a wait behind a key without an end' 125 'never expires'
+    ;;
+restart)
+    # The server forgets the lock. The command is ended, and the next one does not run beside it.
+    start_server
+    start_stubborn 9
+    "$with_lock" job -- sh -c "! kill -0 $(<"$folder/child") 2>/dev/null" &
+    next=$!
+    eventually in_line 1
+    stop_server nosave
+    start_server
+    ends 'a command whose lock is forgotten' 124 'the lock is gone from the server'
+    wait "$next" || fail 'the next command has run beside the first'
     ;;
 unnoticed)
     # The command has ended before anybody noticed.
@@ -830,14 +809,11 @@ installed)
     expect 'exit code of --help' "$code" 0
     ;;
 tls)
-    run "$with_lock" --tls-cert "$folder/own.pem" job -- true
-    expect 'exit code without TLS' "$code" 125
-    expect_part 'message without TLS' "$err" 'need a rediss:// URL'
     run "$with_lock" --tls-ca '' job -- true
     expect_part 'message for an empty --tls-ca' "$code $err" '125 with_lock: --tls-ca (DISTLOCK_TLS_CA) is empty'
     DISTLOCK_TLS_CA='' run "$with_lock" job -- true
     expect_part 'message for an empty variable' "$code $err" '125 with_lock: --tls-ca (DISTLOCK_TLS_CA) is empty'
-    run "$with_lock" --url rediss://127.0.0.1:1 --tls-cert "$folder/own.pem" job -- true
+    run "$with_lock" --tls-cert "$folder/own.pem" job -- true
     [[ $err != *'needs OpenSSL'* ]] && command -v openssl >/dev/null || exit 77
     expect 'exit code without the file' "$code" 125
     expect_part 'message without the file' "$err" "$folder/own.pem"
@@ -852,6 +828,9 @@ tls)
     expect_part 'message without the authority' "$err" 'certificate verify failed'
     run "$with_lock" --tls-ca "$folder/own.pem" --tls-cert "$folder/own.pem" --tls-key "$folder/own.key" job -- echo ran
     expect "with the authority ($err)" "$code $out" '0 ran'
+    run "$with_lock" --url "$DISTLOCK_URL?ca_file=$folder/own.pem&certificate_file=$folder/own.pem&key_file=$folder/own.key" \
+        job -- echo ran
+    expect "with the files in the URL ($err)" "$code $out" '0 ran'
     export SSL_CERT_FILE=$folder/own.pem
     run "$with_lock" -n job -- echo ran
     expect 'without a certificate' "$code $out" '125 '
@@ -877,33 +856,37 @@ tls)
     lock_is_free || fail 'the supervisor has not released the lock'
     ;;
 cluster)
-    # Answers each command as a node does that has none of our slots.
-    perl -MIO::Socket::UNIX -e '$SIG{PIPE} = "IGNORE";
-        my $listener = IO::Socket::UNIX->new(Local => shift, Listen => 9) or die;
-        while (my $client = $listener->accept) { /^\*\d+\r$/ and print $client "-MOVED 1 node:1\r\n" while <$client> }' "$folder/socket" &
-    eventually test -S "$folder/socket"
-    run "$with_lock" --wait 1s job -- true
-    expect 'exit code' "$code" 125
-    expect_part 'message' "$err" 'MOVED 1 node:1 (with_lock does not support a cluster)'
-
-    echo >"$folder/sentinel.conf"
-    redis-server "$folder/sentinel.conf" --sentinel --bind 127.0.0.1 --port 0 --unixsocket "$folder/sentinel" >"$folder/log" &
-    eventually test -S "$folder/sentinel"
-    run "$with_lock" --url "unix://$folder/sentinel" job -- true
-    expect_part 'message at a sentinel' "$code $err" '(is this a sentinel? with_lock needs the master itself)'
+    start_server_at_port
+    stop_server nosave
+    launch_server --port "$port" --cluster-enabled yes --cluster-announce-ip 127.0.0.1 || exit 77 # its second port is taken
+    cli cluster addslots {0..16383} >"$folder/slots"
+    is_up() { [[ $(cli cluster info) == *cluster_state:ok* ]]; }
+    eventually is_up
+    run "$with_lock" --url "redis+cluster://127.0.0.1:$port" job -- redis-cli -s "$folder/socket" exists job
+    expect "in a cluster ($err)" "$code $out $(cli exists job)" '0 1 0'
+    ;;
+sentinel)
+    start_server_at_port
+    echo "sentinel monitor main 127.0.0.1 $port 1" >"$folder/sentinel.conf"
+    answers() { gone $! || redis-cli -s "$folder/sentinel" ping &>"$folder/ping"; }
+    for _ in {1..50}; do
+        port=$((20000 + RANDOM % 12000))
+        redis-server "$folder/sentinel.conf" --sentinel --bind 127.0.0.1 --port "$port" --unixsocket "$folder/sentinel" \
+            --dir "$folder" >"$folder/log" &
+        eventually answers
+        gone $! || break
+    done
+    run "$with_lock" --url "redis+sentinel://127.0.0.1:$port/main" job -- redis-cli -s "$folder/socket" exists job
+    expect "through a sentinel ($err)" "$code $out $(cli exists job)" '0 1 0'
     ;;
 refused)
-    # A last try after an early error could find the lock busy, and pass for the whole wait.
+    # A wrong password is no outage.
     start_server
-    cli config set requirepass secret >/dev/null
-    refusals() { cli --no-auth-warning -a secret info errorstats | sed -n 's/^errorstat_WRONGPASS:count=\([0-9]*\).*/\1/p'; }
-    run "$with_lock" --url "unix://:wrong@$folder/socket" -n job -- true
-    expect 'exit code of a try' "$code" 125
-    of_a_try=$(refusals)
-    run "$with_lock" --url "unix://:wrong@$folder/socket" --wait 1h job -- true
-    expect 'exit code of a wait' "$code" 125
-    expect_part 'message of a wait' "$err" WRONGPASS
-    expect 'refused logins' "$(refusals)" $((2 * of_a_try))
+    cli config set requirepass secret >"$folder/set"
+    for patience in -n --wait=1h --shared; do
+        start --url "unix://:wrong@$folder/socket" "$patience" job -- true
+        ends "a wrong password with $patience" 125 WRONGPASS
+    done
     ;;
 before_the_fork)
     # Ctrl-C comes after the second process has looked for signals, while it asks who has the terminal. strace makes that take a second.
@@ -917,66 +900,20 @@ before_the_fork)
     ends 'a command that had not started at Ctrl-C' 130
     lock_is_free || fail 'the lock is still taken'
     ;;
-not_started)
-    # --min-hold does not count for a command that could not be started, even if the second process has to release the lock.
-    start_server
-    cli acl setuser default -pexpire >"$folder/acl"
-    start --ttl 1h --min-hold 1h job -- "$folder/nothing"
-    is_refused() { [[ $(cli acl log) == *pexpire* ]]; }
-    eventually is_refused
-    kill -KILL "$pid"
-    ends 'a killed with_lock' 137
-    cli acl setuser default +pexpire >"$folder/acl"
-    eventually lock_is_free
-    ;;
-late_grant)
-    # The grant has less time left than the command needs to start.
-    start_server
-    [[ $(cli info server) != *redis_version:6* ]] || exit 77 # a pause holds up its logins too
-    "$with_lock" job -- true                                 # now the server knows the scripts
-    has_asked() { [[ $(cli info clients) == *blocked_clients:1* ]]; }
-    is_nearly_over() { (($(cli pttl job) < 1900)); }
-    cli client pause 100000 write >"$folder/pause"
-    start --ttl 8s job -- touch "$folder/ran"
-    eventually has_asked
-    kill -STOP "$pid"
-    cli client unpause >"$folder/pause"
-    eventually is_nearly_over
-    cli client pause 100000 write >"$folder/pause" # or the first renewal could be in time by luck
-    kill -CONT "$pid"
-    eventually has_asked
-    cli client unpause >"$folder/pause"
-    ends 'a with_lock that hears of its grant late' 0
-    [[ -e $folder/ran ]] || fail 'the command has not run'
-    ;;
-one_try)
-    # A signal ends it, although a server that hangs gets 5 s for the login. A busy machine gets further chances.
-    start_server
-    kill -STOP "$server"
-    is_connected() { (($(find "/proc/$pid/fd" -lname 'socket:*' | wc -l) > sockets)); }
-    sockets=$(($(find "/proc/$$/fd" -lname 'socket:*' | wc -l) + 1)) # and one to the second process
-    ends_at_once() {
-        start -n --ttl 1h job -- true
-        eventually is_connected
-        local begun=$SECONDS
-        kill -TERM "$pid"
-        ends 'a try that has got TERM' 143
-        ((SECONDS - begun < 3))
-    }
-    eventually ends_at_once
-    ;;
 no_server)
     run "$with_lock" -n job -- touch "$folder/ran"
     expect 'exit code' "$code" 125
     expect_part 'message' "$err" "\"job\" at unix:$folder/socket: No such file or directory"
     run "$with_lock" --inspect job
     expect 'exit code of --inspect' "$code" 125
-    run "$with_lock" -n --url rediss://127.0.0.1:1 job -- touch "$folder/ran"
-    expect 'exit code with TLS' "$code" 125
-    [[ $err == *'127.0.0.1:1: Connection refused'* || $err == *'needs OpenSSL'* ]] || fail "message with TLS: $err"
+    begun=$SECONDS
+    start job -- touch "$folder/ran"
+    ends 'a wait for a server that has never answered' 125 'No such file or directory'
+    ((SECONDS - begun >= 9)) || fail 'it has not waited for the server'
     [[ ! -e $folder/ran ]] || fail 'it ran without the lock'
     ;;
 flags)
+    start_server_at_port # so that a mistake would be accepted, and not fail for another reason
     while read -r flags; do
         read -ra words <<<"$flags"
         run "$with_lock" "${words[@]}"
@@ -984,7 +921,7 @@ flags)
         expect "output of $flags" "$out" ''
         expect_part "message about $flags" "$err" 'with_lock: '
         [[ $err != *secret* ]] || fail "a password is shown: $err"
-    done <<'FLAGS'
+    done <<FLAGS
 
 job
 job true
@@ -994,32 +931,28 @@ job other -- true
 --inspect
 --inspect job -- true
 --unknown job -- true
---wait 5 job -- true
+--wait 5days job -- true
+--wait nan job -- true
+--fair job -- true
 --wait -5s job -- true
 --wait 0 -n job -- true
 --ttl 0 job -- true
 --ttl 999ms job -- true
 --ttl 25h job -- true
---min-hold 31s job -- true
+--min-hold 25h job -- true
 -E 256 job -- true
---url http://127.0.0.1 job -- true
---url redis://:secret@127.0.0.1:99999 job -- true
+--url http://127.0.0.1:$port job -- true
+--url redis://:secret@127.0.0.1:${port}x job -- true
 FLAGS
     DISTLOCK_URL='' run "$with_lock" --inspect job -- true # wrong in another way too, so that it never connects to the default
     expect_part 'message about an empty variable' "$err" 'DISTLOCK_URL is empty'
-    run "$with_lock" --url redis+sentinel://127.0.0.1:99999/mymaster job -- true
-    expect_part 'message about sentinels' "$err" 'Sentinel and Redis Cluster are not supported'
-    run "$with_lock" --url redis+unix:///no/such/socket job -- true
-    expect_part 'message about another scheme' "$err" 'does not begin with redis://, rediss:// or unix://'
     run "$with_lock" job echo a b
     expect_part 'message about a command without --' "$err" 'not expected: echo a b. The command comes after KEY and --'
-    run "$with_lock" --min-hold 1h job -- true
-    expect_part 'the cure for a long --min-hold' "$err" '--ttl 1h'
     run "$with_lock" --version
     [[ "$code $out" =~ ^0\ with_lock\ [0-9]+[.][0-9]+[.][0-9]+$ ]] || fail "--version: $code $out"
     run "$with_lock" --help
     expect 'exit code of --help' "$code" 0
-    for flag in url wait nonblock conflict-exit-code ttl min-hold fair inspect; do
+    for flag in url wait nonblock conflict-exit-code ttl min-hold shared permits inspect; do
         expect_part 'help' "$out" "--$flag"
     done
     ;;

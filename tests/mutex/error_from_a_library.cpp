@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 //
-// A user's shared library links the static distlock::mutex, and the program compares an error that it throws. This file is compiled as both.
+// A user's shared library links the static distlock::mutex, and the program compares an error that it throws. This file
+// is compiled as both.
 #include <distlock/mutex.hpp>
 
 #include <system_error>

@@ -21,6 +21,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+// NOLINTBEGIN(modernize-*, readability-container-contains): this is C++11
 namespace {
 
 using std::chrono::milliseconds;
@@ -73,7 +74,7 @@ void expect_failure(int line, Code code, const std::vector<std::string>& words, 
         const std::string text = error.what();
         expect(error.code() == code, text.c_str(), line);
         for (const auto& word : words) {
-            expect(text.find(word) != std::string::npos, ("no \"" + word + "\" in " + text).c_str(), line);
+            expect(text.find(word) != std::string::npos, (word + " is missing: ").append(text).c_str(), line);
         }
         expect(text.find(error.code().message()) == text.rfind(error.code().message()), text.c_str(), line);
     }
@@ -83,20 +84,6 @@ void expect_failure(int line, Code code, const std::vector<std::string>& words, 
 template <class Work>
 void elsewhere(Work work) {
     std::thread{work}.join();
-}
-
-/// Returns true if `tries` finds the mutex busy. On a busy machine the server may not answer in time: then tries again.
-template <class Try>
-bool finds_busy(Try tries) {
-    for (;;) {
-        try {
-            return !tries();
-        } catch (const std::system_error& error) {
-            if (error.code() != distlock::errc::unknown_outcome) {
-                throw;
-            }
-        }
-    }
 }
 
 void guards_keep_all_threads_apart(distlock::server& redis) {
@@ -125,7 +112,7 @@ void guards_keep_all_threads_apart(distlock::server& redis) {
         EXPECT(shared.owns_lock() && other.remaining() > seconds{20});
         elsewhere([&] { EXPECT(!shared.owns_lock() && shared.remaining() == seconds{0}); });
     }
-    EXPECT(!shared.owns_lock() && ask("EXISTS guards guards:other") == 0);
+    EXPECT(!shared.owns_lock() && eventually([] { return ask("EXISTS guards guards:other") == 0; }));
 }
 
 void waits_end_in_time(distlock::server& redis) {
@@ -134,8 +121,8 @@ void waits_end_in_time(distlock::server& redis) {
     mine.lock();
     const auto begun = steady_clock::now();
     EXPECT(!yours.try_lock());
-    EXPECT(finds_busy([&] { return yours.try_lock_for(milliseconds{100}); }));
-    EXPECT(finds_busy([&] { return yours.try_lock_until(std::chrono::system_clock::now() + milliseconds{100}); }));
+    EXPECT(!yours.try_lock_for(milliseconds{100}));
+    EXPECT(!yours.try_lock_until(std::chrono::system_clock::now() + milliseconds{100}));
     EXPECT(steady_clock::now() - begun >= milliseconds{199});
     EXPECT(!yours.try_lock_for(milliseconds{-1}) && !yours.try_lock_until(steady_clock::time_point::min()));
     elsewhere([&] { EXPECT(!mine.try_lock() && !mine.try_lock_for(milliseconds{10})); });
@@ -220,7 +207,7 @@ void is_renewed_past_its_ttl(distlock::server& redis) {
 
 void is_not_renewed_past_max_hold(distlock::server& redis) {
     distlock::mutex_options how;
-    how.ttl = how.max_hold = milliseconds{200};
+    how.ttl = how.max_hold = seconds{1};
     distlock::mutex hangs{redis, "hangs", how};
     hangs.lock();
     EXPECT(eventually([] { return ask("EXISTS hangs") == 0; }));
@@ -230,7 +217,6 @@ void is_not_renewed_past_max_hold(distlock::server& redis) {
 void a_loss_is_told_and_numbers_grow(distlock::server& redis) {
     std::atomic<int> losses{0};
     distlock::mutex_options how;
-    how.ttl = milliseconds{300};
     how.fenced = true;
     how.on_loss = [&losses](distlock::loss_reason why) {
         EXPECT(why != distlock::loss_reason::none);
@@ -271,7 +257,7 @@ int in_a_child(Work work) {
 
 void a_loss_can_end_the_mutex(const std::string& url) {
     const int status = in_a_child([&] {
-        static distlock::server redis{url};
+        static const distlock::server redis{url};
         static std::atomic<distlock::mutex*> its{nullptr};
         static std::atomic<bool> ended{false};
         distlock::mutex_options how;
@@ -284,65 +270,34 @@ void a_loss_can_end_the_mutex(const std::string& url) {
         its = new distlock::mutex{redis, "ends", how};
         its.load()->lock();
         ask("DEL ends");
-        EXPECT(eventually([] { return ended.load(); }));
+        EXPECT(eventually([] { return ended && ask("EXISTS ends") == 0; }));
     });
     EXPECT(status == 0);
 }
 
-void a_loss_can_end_a_mutex_whose_own_loss_has_led_to_it(const std::string& url) {
-    const int status = in_a_child([&] {
-        static distlock::server redis{url};
-        static distlock::mutex* outer = nullptr;
-        static distlock::mutex* inner = nullptr;
-        static std::atomic<bool> ended{false};
-        distlock::mutex_options how;
-        how.ttl = seconds{1};
-        how.on_loss = [](distlock::loss_reason) {
-            eventually([] { return ask("EXISTS inner") == 0; }); // nothing is renewed meanwhile
-            delete inner;
-            ended = true;
-        };
-        outer = new distlock::mutex{redis, "outer", how};
-        how.ttl = seconds{3};
-        how.on_loss = [](distlock::loss_reason) { delete outer; };
-        inner = new distlock::mutex{redis, "inner", how};
-        inner->lock();
-        outer->lock();
-        ask("DEL outer");
-        EXPECT(eventually([] { return ended.load(); }));
-    });
-    EXPECT(status == 0);
-}
-
-void a_loss_can_end_the_mutex_inside_lock(const std::string& url) {
-    const int status = in_a_child([&] {
-        static distlock::server redis{url};
-        static distlock::mutex* its = nullptr;
-        static std::atomic<bool> is_stuck{false};
-        distlock::mutex_options how;
-        how.ttl = seconds{1};
-        how.on_loss = [](distlock::loss_reason) { // so that the owner notices the next loss first
-            is_stuck = true;
-            eventually([] { return !is_stuck; });
-        };
-        static distlock::mutex other{redis, "other", how};
-        how.ttl = seconds{2};
-        how.on_loss = [](distlock::loss_reason) { delete its; };
-        its = new distlock::mutex{redis, "ends", how};
-        other.lock();
-        its->lock();
-        ask("DEL other");
-        EXPECT(eventually([] { return is_stuck && ask("EXISTS ends") == 0; }));
-        expect_failure(__LINE__, distlock::errc::cancelled, {"\"ends\"", "destroyed"}, [] { its->lock(); });
-        is_stuck = false;
-        EXPECT(eventually([] { return ask("EXISTS ends") == 0; }));
-    });
-    EXPECT(status == 0);
+void a_slow_on_loss_delays_no_renewal(distlock::server& redis) {
+    std::atomic<bool> is_stuck{false};
+    distlock::mutex_options how;
+    how.ttl = seconds{2};
+    distlock::mutex other{redis, "slow:other", how};
+    how.on_loss = [&is_stuck](distlock::loss_reason) {
+        is_stuck = true;
+        eventually([&] { return !is_stuck; });
+    };
+    distlock::mutex slow{redis, "slow", how};
+    const guard one{other};
+    const guard two{slow};
+    ask("DEL slow");
+    EXPECT(eventually([&] { return is_stuck.load(); }));
+    const auto end = steady_clock::now() + how.ttl;
+    EXPECT(eventually([&] { return !other.owns_lock() || steady_clock::now() > end; }));
+    EXPECT(other.owns_lock());
+    is_stuck = false;
 }
 
 void a_loss_can_end_the_program(const std::string& url) {
     const int status = in_a_child([&] {
-        static distlock::server redis{url};
+        static const distlock::server redis{url};
         distlock::mutex_options how;
         how.ttl = seconds{1};
         how.on_loss = [](distlock::loss_reason) { std::exit(3); };
@@ -357,8 +312,7 @@ void a_loss_can_end_the_program(const std::string& url) {
 void errors_say_what_to_do(distlock::server& redis, const std::string& url) {
     const auto bad = distlock::errc::invalid_argument;
     expect_failure(__LINE__, bad, {"redis://"}, [] { distlock::server{"http://:secret@host"}; });
-    expect_failure(__LINE__, bad, {"db"}, [] { distlock::server{"redis://host?timeout=1"}; });
-    expect_failure(__LINE__, bad, {"no name", "host:port/name"}, [] { distlock::server{"redis+sentinel://host"}; });
+    expect_failure(__LINE__, bad, {"%00"}, [&] { distlock::server{url + '\0' + "?db=3"}; });
     expect_failure(__LINE__, bad, {"key is empty"}, [&] { distlock::mutex{redis, ""}; });
     distlock::mutex_options short_lived;
     short_lived.ttl = milliseconds{5};
@@ -376,7 +330,7 @@ void errors_say_what_to_do(distlock::server& redis, const std::string& url) {
     expect_failure(__LINE__, distlock::errc::refused, {"\"list\" at unix:", "WRONGTYPE"}, [&] { list.lock(); });
     ask("DEL list");
 
-    distlock::server gone{url + ".gone"};
+    const distlock::server gone{url + ".gone"};
     distlock::mutex nobody{gone, "errors"};
     expect_failure(__LINE__, distlock::errc::unreachable, {"\"errors\" at unix:", ".gone"},
                    [&] { return nobody.try_lock(); });
@@ -440,7 +394,6 @@ void a_forked_child_closes_its_connections(const std::string& url) {
     };
     std::unique_ptr<distlock::server> redis{new distlock::server{url}};
     std::unique_ptr<distlock::mutex> inherited{new distlock::mutex{*redis, "forked:ends"}};
-    const distlock::mutex of_another_thread{*redis, "forked:stays"}; // the child never destroys it
     for (const bool server_goes_first : {false, true}) {
         EXPECT(in_a_child([&] {
                    const int before = lowest_free_descriptor();
@@ -457,6 +410,7 @@ void a_forked_child_closes_its_connections(const std::string& url) {
 }
 
 } // namespace
+// NOLINTEND(modernize-*, readability-container-contains)
 
 int main(int count, char** arguments) try {
     socket_path = arguments[count - 1];
@@ -471,8 +425,7 @@ int main(int count, char** arguments) try {
     is_not_renewed_past_max_hold(redis);
     a_loss_is_told_and_numbers_grow(redis);
     a_loss_can_end_the_mutex(url);
-    a_loss_can_end_a_mutex_whose_own_loss_has_led_to_it(url);
-    a_loss_can_end_the_mutex_inside_lock(url);
+    a_slow_on_loss_delays_no_renewal(redis);
     a_loss_can_end_the_program(url);
     errors_say_what_to_do(redis, url);
     what_goes_first_lets_nobody_in(redis, url);

@@ -12,21 +12,14 @@
 #include <csignal>
 #include <cstdio>
 #include <exception>
+#include <iostream>
 #include <system_error>
 #include <utility>
 
-#if defined(__SANITIZE_THREAD__)
-#define DISTLOCK_TEST_TSAN 1
-#elif defined(__has_feature)
 #if __has_feature(thread_sanitizer)
-#define DISTLOCK_TEST_TSAN 1
-#endif
-#endif
-
-#if defined(DISTLOCK_TEST_TSAN)
-// Allows children to start threads, although other threads (proxies) were running at the fork.
-extern "C" const char* __tsan_default_options();
-extern "C" const char* __tsan_default_options() { return "die_after_fork=0"; }
+// Allows children to start threads, although other threads were running at the fork; and to end at once.
+// NOLINTNEXTLINE(bugprone-reserved-identifier)
+extern "C" const char* __tsan_default_options() { return "die_after_fork=0:atexit_sleep_ms=0"; }
 #endif
 
 namespace distlock::test {
@@ -109,7 +102,7 @@ pid_t child_process::fork_to(pair& ends, const std::function<int(message_channel
         message_channel channel{std::move(ends.child)};
         status = body(channel);
     } catch (const std::exception& error) {
-        std::fprintf(stderr, "child process: %s\n", error.what());
+        std::cerr << "child process: " << error.what() << '\n';
     }
     std::fflush(nullptr);
     ::_exit(status);

@@ -59,7 +59,7 @@ cluster::cluster() {
                      for (auto at = nodes.find("slave"); at != nodes.npos; at = nodes.find("slave", at + 1)) {
                          ++replicas;
                      }
-                     return info.find("cluster_state:ok") != info.npos && replicas == masters;
+                     return info.contains("cluster_state:ok") && replicas == masters;
                  },
                  std::chrono::seconds{30}),
              "a node does not know all");

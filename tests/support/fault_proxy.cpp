@@ -15,8 +15,11 @@ at_command at_command::word(std::string first, std::size_t n) {
 }
 at_command at_command::every(std::string first) { return word(std::move(first), 0); }
 at_command at_command::every() { return nth(0); }
-at_command at_command::release(std::size_t n) {
-    return {[](const auto& argv) { return argv.size() > 3 && argv[0].starts_with("EVAL") && argv[2] == "1"; }, n};
+at_command at_command::with(std::string_view text, std::size_t n) {
+    return {[text = std::string{text}](const resp::argv& argv) {
+                return std::ranges::any_of(argv, [&](const std::string& word) { return word.contains(text); });
+            },
+            n};
 }
 
 std::size_t proxy_traffic::count(std::string_view first) const {

@@ -10,6 +10,7 @@
 #include <chrono>
 #include <condition_variable>
 #include <cstddef>
+#include <cstdint>
 #include <deque>
 #include <functional>
 #include <list>
@@ -31,8 +32,8 @@ struct at_command {
     static at_command word(std::string first, std::size_t n = 1);
     static at_command every(std::string first);
     static at_command every();
-    /// The n-th script over a single key, which is how a redis_lock releases it; 0: every one.
-    static at_command release(std::size_t n = 1);
+    /// The n-th command that has this text in one of its words, for example a token.
+    static at_command with(std::string_view text, std::size_t n = 1);
 };
 
 /// What goes wrong with one command. `then` says whether the connection is closed afterwards, or goes silent: it stays
@@ -41,7 +42,7 @@ struct fault {
     using milliseconds = std::chrono::milliseconds;
     using then = outbox::then;
 
-    enum class kind {
+    enum class kind : std::uint8_t {
         lose_request,
         cut_in_request,
         delay_request,
@@ -120,7 +121,7 @@ public:
 
     /// pass: forwards everything. refuse: nobody can connect. black_hole: clients can connect, but neither they nor
     /// those already connected receive anything any more, and what they send is lost.
-    enum class mode { pass, refuse, black_hole };
+    enum class mode : std::uint8_t { pass, refuse, black_hole };
     void set_mode(mode now);
     /// Closes all current connections.
     void cut_all();

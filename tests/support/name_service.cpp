@@ -8,7 +8,6 @@
 #include <initializer_list>
 #include <mutex>
 #include <string_view>
-#include <utility>
 
 namespace {
 
@@ -19,6 +18,7 @@ bool is_silent = false;
 } // namespace
 
 /// Replaces the system's getaddrinfo(), because a program's own symbols take precedence.
+// NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name): those of netdb.h are reserved
 extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo* hints, addrinfo** found) {
     using function = int (*)(const char*, const char*, const addrinfo*, addrinfo**);
     static const auto real = reinterpret_cast<function>(::dlsym(RTLD_NEXT, "getaddrinfo"));
@@ -35,22 +35,16 @@ extern "C" int getaddrinfo(const char* name, const char* service, const addrinfo
             return 0;
         };
         const std::string_view host = name != nullptr ? name : "";
-        if (host == distlock::test::host_with_two_addresses) {
-            static std::pair order{"127.0.0.1", "127.0.0.2"};
-            std::swap(order.first, order.second);
-            return find_all({order.first, order.second});
-        }
         if (host == distlock::test::host_with_ordered_addresses) {
             return find_all({"127.0.0.2", "127.0.0.1"});
-        }
-        if (host == distlock::test::host_with_four_addresses) {
-            return find_all({"127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4"});
         }
     }
     return real(name, service, hints, found);
 }
 
 namespace distlock::test {
+
+const char* const host_with_ordered_addresses = "ordered.test";
 
 silent_name_service::silent_name_service() {
     const std::lock_guard lock{mutex};

@@ -3,12 +3,9 @@
 
 namespace distlock::test {
 
-/// 127.0.0.2 and 127.0.0.1, which change places at each look-up.
-inline constexpr const char* host_with_two_addresses = "two.test";
-/// The same two, always with 127.0.0.2 first.
-inline constexpr const char* host_with_ordered_addresses = "ordered.test";
-/// 127.0.0.1 to 127.0.0.4, in that order.
-inline constexpr const char* host_with_four_addresses = "four.test";
+/// Leads to 127.0.0.2 and 127.0.0.1, in that order. Using it links our getaddrinfo(), which the sanitizers' own would
+/// otherwise keep out of the program.
+extern const char* const host_with_ordered_addresses;
 
 /// While it exists, no look-up of a host name in this process returns. (Numeric addresses need no look-up.)
 class silent_name_service {

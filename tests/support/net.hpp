@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <cstdint>
 #include <deque>
 #include <filesystem>
 #include <optional>
@@ -58,7 +59,7 @@ class outbox {
 public:
     using clock = std::chrono::steady_clock;
     /// What happens after the octets were sent.
-    enum class then { nothing, cut, silence };
+    enum class then : std::uint8_t { nothing, cut, silence };
     static constexpr clock::time_point held() noexcept { return clock::time_point::max(); }
 
     void push(std::string bytes, clock::time_point not_before, then after = then::nothing, bool endless = false);

@@ -30,14 +30,14 @@ std::vector<char*> pointers(std::vector<std::string>& texts) {
 
 std::vector<std::string> environment_with(const std::map<std::string, std::string>& more) {
     std::vector<std::string> out;
-    for (char** each = environ; *each != nullptr; ++each) {
+    for (char* const* each = environ; *each != nullptr; ++each) {
         const std::string text = *each;
         if (!more.contains(text.substr(0, text.find('=')))) {
             out.push_back(text);
         }
     }
     for (const auto& [name, value] : more) {
-        out.push_back(name + '=' + value);
+        out.push_back(std::string{name}.append("=").append(value));
     }
     return out;
 }
@@ -153,7 +153,7 @@ std::optional<int> process::wait(std::chrono::milliseconds limit) {
 
 std::filesystem::path process::find(const std::string& program) {
     const auto runs = [](const std::filesystem::path& path) { return ::access(path.c_str(), X_OK) == 0; };
-    if (program.find('/') != program.npos) {
+    if (program.contains('/')) {
         return runs(program) ? std::filesystem::path{program} : std::filesystem::path{};
     }
     const char* path = std::getenv("PATH");

@@ -142,7 +142,7 @@ bool redis_server::comes_up() {
     if (eventually([&] { return !process_.is_running() || answers(); }, 6 * patience) && process_.is_running()) {
         return true;
     }
-    if (!process_.is_running() && log().find("Address already in use") != std::string::npos) {
+    if (!process_.is_running() && log().contains("Address already in use")) {
         std::filesystem::remove(dir_.path() / "log");
         return false;
     }

@@ -61,7 +61,7 @@ public:
     /// Starts the server again after stop() or kill9(), on the same socket and port, with the data that its files have
     /// kept.
     void start();
-    enum class data { keep, lose };
+    enum class data : std::uint8_t { keep, lose };
     /// Restarts the server at once: with all its data, or without, as after a crash without persistence.
     void restart(data what);
 

@@ -11,8 +11,8 @@
 
 namespace distlock::test {
 
-/// A real sentinel of the test's own (redis-server --sentinel) on a free port of 127.0.0.1, which watches a master under the
-/// name "mymaster". It ends with this object.
+/// A real sentinel of the test's own (redis-server --sentinel) on a free port of 127.0.0.1, which watches a master
+/// under the name "mymaster". It ends with this object.
 class sentinel {
 public:
     /// `quorum` sentinels have to agree that the master is down. `more` are further lines for the configuration.

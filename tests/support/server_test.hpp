@@ -70,7 +70,7 @@ protected:
         ASSERT_TRUE(eventually([] {
             std::ifstream in{"/proc/" + std::to_string(shared_->pid()) + "/stat"};
             const std::string stat{std::istreambuf_iterator<char>{in}, {}};
-            return stat.find(") T ") != std::string::npos;
+            return stat.contains(") T ");
         }));
     }
     /// Waits a little, because an unlock() that nobody waited for may still be on its way.
@@ -81,9 +81,8 @@ protected:
     /// All keys except side keys, which may outlive a lock if they have a ttl.
     std::vector<std::string> lock_keys() {
         auto keys = admin_.keys();
-        std::erase_if(keys, [this](const std::string& key) {
-            return key.find(":distlock.") != key.npos && number({"PTTL", key}) != -1;
-        });
+        std::erase_if(
+            keys, [this](const std::string& key) { return key.contains(":distlock.") && number({"PTTL", key}) != -1; });
         return keys;
     }
 

@@ -152,14 +152,4 @@ void stub_server::queue(session& one, const stub_answer& what) {
     }
 }
 
-hostile_server::hostile_server(std::vector<stub_answer> answers)
-    : stub_server{[answers = std::move(answers), next = std::size_t{0}](const resp::argv& argv) mutable {
-        if (argv.size() == 2 && argv[0] == "CLIENT" && argv[1] == "ID") {
-            return stub_answer{"-ERR unknown command 'CLIENT'\r\n"};
-        }
-        const auto& answer = answers.at(next);
-        next = std::min(next + 1, answers.size() - 1);
-        return answer;
-    }} {}
-
 } // namespace distlock::test

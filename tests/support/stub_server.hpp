@@ -102,11 +102,4 @@ private:
     poll_thread thread_; // last, because it starts when all other members exist
 };
 
-/// A stub that answers the n-th command (over all connections) with the n-th answer, and all further ones with the last
-/// answer. CLIENT ID, which a connection may send by itself, is refused and not counted.
-class hostile_server : public stub_server {
-public:
-    explicit hostile_server(std::vector<stub_answer> answers);
-};
-
 } // namespace distlock::test

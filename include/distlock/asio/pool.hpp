@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-#include "distlock/asio/fiber_clock.hpp"
-#include "distlock/asio/fibers.hpp"
 #include "distlock/asio/library.hpp"
-#include "distlock/asio/server.hpp"
+#include "distlock/asio/relay.hpp"
 #include "distlock/cluster.hpp"
 #include "distlock/detail/two_literals.hpp"
-#include "distlock/engine/renewer.hpp"
+#include "distlock/front/connection_definition.hpp"
 #include "distlock/hiredis.hpp"
+#include "distlock/quorum.hpp"
 #include "distlock/sentinel.hpp"
 
 #include <concepts>
@@ -20,94 +19,95 @@
 
 namespace distlock {
 
-namespace detail {
+namespace front {
 
-/// For default arguments. GCC 12 destroys a temporary in braces at the wrong address if its statement also has a co_await.
-template <class Options>
-Options defaults() {
-    return {};
-}
+/// An executor, or what has one, such as an io_context.
+struct executor_argument {
+    template <class Context>
+        requires requires(Context& context) { context.get_executor(); }
+    executor_argument(Context& context)
+        : executor{context.get_executor()} {}
+    template <std::convertible_to<net::any_io_executor> Executor>
+    executor_argument(const Executor& given)
+        : executor{given} {}
 
-} // namespace detail
-
-/// The server for all locks of one event loop. Make one for the program. Everything runs on its executor, whose context one or
-/// several threads can run. Like every Asio object it must be destroyed before its context. A forked child has to make its own.
-///
-/// `Conn`: see asio_pool and asio_cluster_pool.
-template <class Conn>
-class basic_asio_pool {
-public:
-    /// For other kinds of lock: `basic_asio_lock<semaphore<asio_cluster_pool::connection, asio_cluster_pool::clock>>`.
-    /// @{
-    using connection = Conn;
-    using clock = detail::fiber_clock;
-    /// @}
-    /// Can hold any executor.
-    using executor_type = detail::net::any_io_executor;
-
-    /// Runs on an io_context or an executor, and leads to the server at this URL: see hiredis_connection. No I/O.
-    template <class Where>
-    basic_asio_pool(Where&& where, std::string_view url, hiredis_options options = detail::defaults<hiredis_options>())
-        requires std::constructible_from<Conn, std::string_view, hiredis_options>
-        : server_{make(where, url, std::move(options))} {}
-    /// Sentinels also need the master's name, and a cluster needs an asio_cluster_pool.
-    template <class Where>
-    basic_asio_pool(Where&&, detail::mistaken_url, hiredis_options = {})
-        requires std::constructible_from<Conn, std::string_view, hiredis_options>
-    = delete;
-    /// The same for the master that sentinels name: see sentinel_connection.
-    template <class Where>
-    basic_asio_pool(Where&& where, const std::vector<std::string>& sentinels, std::string master,
-                    sentinel_options options = detail::defaults<sentinel_options>())
-        : server_{make(where, sentinels, std::move(master), std::move(options))} {}
-    /// Each sentinel is one URL, with its port.
-    template <class Where>
-    basic_asio_pool(Where&&, detail::mistaken_urls, std::string, sentinel_options = {}) = delete;
-    /// The same for a cluster that has these nodes, among others: see cluster_connection.
-    template <class Where>
-    basic_asio_pool(Where&& where, const std::vector<std::string>& nodes,
-                    hiredis_options options = detail::defaults<hiredis_options>())
-        requires std::constructible_from<Conn, std::vector<std::string>, hiredis_options>
-        : server_{make(where, nodes, std::move(options))} {}
-    /// Each node is one URL, with its port.
-    template <class Where>
-    basic_asio_pool(Where&&, detail::mistaken_urls, hiredis_options = {})
-        requires std::constructible_from<Conn, std::vector<std::string>, hiredis_options>
-    = delete;
-
-    /// Returns the watchdog for lock_options::watchdog. It renews leases while they are held, on the same executor.
-    renewer* watchdog() const noexcept { return &*server_->dog; }
-
-    /// Returns the executor on which everything runs.
-    executor_type get_executor() const noexcept { return server_->on->executor(); }
-
-private:
-    template <class>
-    friend class basic_asio_lock;
-
-    template <class Where, class... How>
-    static auto make(Where& where, How... how) {
-        executor_type executor;
-        if constexpr (requires { where.get_executor(); }) {
-            executor = where.get_executor();
-        } else {
-            executor = where;
-        }
-        const auto on = detail::fibers::on(executor);
-        return detail::make_on<detail::asio_server<Conn>>(on, on, std::move(how)...);
-    }
-
-    std::shared_ptr<detail::asio_server<Conn>> server_;
+    net::any_io_executor executor;
 };
 
-/// A pool for one server, or for the master that sentinels name:
+/// A connection with an executor, which runs the observers and the handlers that name no other. Blocking locks and
+/// inspect() can use it too. Its locks may outlive it; the last of them waits up to a second for the releases.
+class asio_connection : public connection_base {
+public:
+    /// Can hold any executor.
+    using executor_type = net::any_io_executor;
+
+    executor_type get_executor() const noexcept { return relay_->executor(); }
+
+    /// For the library's own use.
+    const std::shared_ptr<relay>& its_relay() const noexcept { return relay_; }
+
+protected:
+    asio_connection(const executor_argument& where, const connection_base& like)
+        : connection_base{like.plan()}
+        , relay_{relay::make(home(), where.executor)} {}
+    ~asio_connection() = default;
+
+private:
+    std::shared_ptr<relay> relay_;
+};
+
+} // namespace front
+
+/// The connection for all locks of one io_context or executor. Make one for the program, and another in a forked child.
 ///
 ///     distlock::asio_pool redis{io, "redis://127.0.0.1:6379"};
 ///     distlock::asio_pool redis{io, {"redis://s1:26379", "redis://s2:26379"}, "mymaster"};
-using asio_pool = basic_asio_pool<detail::asio_connection>;
-/// A pool for a cluster. Its locks are asio_cluster_lock.
+class asio_pool : public front::asio_connection {
+public:
+    /// Takes every URL that a hiredis_connection takes. No I/O.
+    asio_pool(const front::executor_argument& where, std::string_view url, hiredis_options options = {})
+        : asio_connection{where, hiredis_connection{url, std::move(options)}} {}
+    /// Sentinels also need the master's name, and a list of nodes needs an asio_cluster_pool.
+    asio_pool(const front::executor_argument&, detail::mistaken_url, hiredis_options = {}) = delete;
+
+    /// For the master that sentinels name: see sentinel_connection.
+    asio_pool(const front::executor_argument& where, const std::vector<std::string>& sentinels, std::string master,
+              sentinel_options options = {})
+        : asio_connection{where, sentinel_connection{sentinels, std::move(master), std::move(options)}} {}
+    /// Each sentinel is one URL, with its port.
+    asio_pool(const front::executor_argument&, detail::mistaken_urls, std::string, sentinel_options = {}) = delete;
+
+protected:
+    asio_pool(const front::executor_argument& where, const connection_base& like)
+        : asio_connection{where, like} {}
+};
+
+/// An asio_pool for the cluster that has these nodes, among others: see cluster_connection.
 ///
 ///     distlock::asio_cluster_pool redis{io, {"redis://n1:6379", "redis://n2:6379"}};
-using asio_cluster_pool = basic_asio_pool<basic_cluster_connection<detail::fiber_clock>>;
+class asio_cluster_pool : public asio_pool {
+public:
+    asio_cluster_pool(const front::executor_argument& where, const std::vector<std::string>& nodes,
+                      hiredis_options options = {})
+        : asio_pool{where, cluster_connection{nodes, std::move(options)}} {}
+    /// Each node is one URL, with its port.
+    asio_cluster_pool(const front::executor_argument&, detail::mistaken_urls, hiredis_options = {}) = delete;
+};
+
+/// Several independent masters, for an asio_redlock: see quorum.
+///
+///     distlock::asio_quorum masters{io, {"redis://a", "redis://b", "redis://c"}};
+class asio_quorum : public front::asio_connection {
+public:
+    asio_quorum(const front::executor_argument& where, const std::vector<std::string>& urls,
+                quorum_options options = {})
+        : asio_connection{where, quorum<hiredis_connection>{urls, options}} {}
+    /// Each master is one URL, with its port.
+    asio_quorum(const front::executor_argument&, detail::mistaken_urls, quorum_options = {}) = delete;
+
+    /// Leads to the same masters as `like`, with their options, over sockets of its own.
+    asio_quorum(const front::executor_argument& where, const std::same_as<quorum<hiredis_connection>> auto& like)
+        : asio_connection{where, like} {}
+};
 
 } // namespace distlock

@@ -3,16 +3,18 @@
 
 #include "distlock/error.hpp"
 
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <system_error>
+#include <utility>
+
 #include <pthread.h>
 #include <unistd.h>
 
-#include <atomic>
-#include <cstdint>
-#include <system_error>
-
 namespace distlock::detail {
 
-/// Counts the forks that have led to this process. It is the only mutable global that the library's threads share.
+/// Counts the forks that have led to this process. That costs nothing to read, while getpid() is a system call.
 class fork_counter {
 public:
     static const fork_counter& it() noexcept {
@@ -26,7 +28,8 @@ public:
         return one;
     }
 
-    /// A child runs the handlers of pthread_atfork() in the order of their registration (POSIX), so the program's own may come before ours.
+    /// A child runs the handlers of pthread_atfork() in the order of their registration (POSIX), so the program's own
+    /// may come before ours.
     std::uint64_t count() const noexcept {
         const std::uint64_t state = state_;
         const bool is_uncounted_child = state % one_fork != 0 && ::getpid() != parent_;
@@ -40,40 +43,64 @@ private:
     std::atomic<::pid_t> parent_{0};
 };
 
-/// Registers the handlers when the program starts. Later, another thread might fork in the middle of that, and its child would wait for ever for
-/// the initialisation to end.
+/// These are initialised when the program starts. Later, another thread might fork in the middle of it, and its child
+/// would wait for ever for the initialisation to end.
 inline const fork_counter& counts_from_the_start = fork_counter::it();
-/// The same for the error category. (error.hpp is C++11, which has no inline variables.)
 inline const std::error_category& category_from_the_start = error_category();
 
-/// Tells one process from its forked children. A lease or a socket stores the mark when it is created, and can tell from it whether it belongs to
-/// this process. That costs nothing, while getpid is a system call.
-///
-/// A plugin, or a library with hidden symbols, has its own copy of the counter, which may begin to count at a later fork. So a mark is always compared
-/// with the counter that it came from.
+/// Tells a process from its forked children. A plugin may have a counter of its own, so a mark is always compared with
+/// the counter that it came from.
 class process_mark {
 public:
-    process_mark() noexcept = default;
-    process_mark(const process_mark& other) noexcept
-        : counter_{other.counter_}
-        , forks_{other.forks_.load()} {}
-    process_mark& operator=(const process_mark& other) noexcept {
-        if (this != &other) {
-            counter_ = other.counter_;
-            forks_ = other.forks_.load();
-        }
-        return *this;
-    }
-    ~process_mark() = default;
-
     /// False in a child that was forked after the mark was made.
     bool is_current() const noexcept { return counter_->count() == forks_; }
-    /// Makes it the mark of this process.
-    void renew() noexcept { forks_ = counter_->count(); }
 
 private:
     const fork_counter* counter_ = &fork_counter::it();
-    std::atomic<std::uint64_t> forks_{counter_->count()};
+    std::uint64_t forks_ = counter_->count();
+};
+
+/// Holds an object that a forked child cannot use, because the parent's threads do not exist there, and mutexes that
+/// they held stay locked. The child makes its own, and never touches or destroys its parent's.
+template <class T>
+class per_process {
+public:
+    per_process() = default;
+    per_process(const per_process&) = delete;
+    per_process& operator=(const per_process&) = delete;
+    ~per_process() {
+        if (find() != nullptr) {
+            delete current_.load();
+        }
+    }
+
+    /// This process's object, if it has made one.
+    T* find() const noexcept {
+        entry* const found = current_;
+        return found != nullptr && found->process.is_current() ? &found->object : nullptr;
+    }
+
+    /// The same, made from `arguments` if there is none. Of threads that make one at the same time, the first wins.
+    template <class... Arguments>
+    T& get(Arguments&&... arguments) const {
+        entry* found = current_;
+        if (found == nullptr || !found->process.is_current()) {
+            std::unique_ptr<entry> made{new entry{T{std::forward<Arguments>(arguments)...}, found}};
+            if (current_.compare_exchange_strong(found, made.get())) {
+                found = made.release();
+            }
+        }
+        return found->object;
+    }
+
+private:
+    struct entry {
+        T object;
+        entry* parents; // so that a leak checker still finds it
+        process_mark process{};
+    };
+
+    mutable std::atomic<entry*> current_{nullptr};
 };
 
 } // namespace distlock::detail

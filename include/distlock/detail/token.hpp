@@ -1,43 +1,47 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-#include <array>
+#include <chrono>
 #include <cstddef>
 #include <span>
 #include <string>
 #include <string_view>
 
+/// A token is what the lock's key holds: `<128 random bits in hex>|<owner>@<Unix time in seconds>`. The time also tells
+/// the scripts that this holder will call the next waiter. Tokens of version 0.1 lack it, and the bar if they have no owner.
 namespace distlock::detail {
 
-/// A token is what the lock's key contains: 128 random bits in hex, then "|" and the owner's label if there is one.
 inline constexpr std::size_t token_digits = 32;
 
-/// Writes a new token into `out`, reusing its storage. Takes the random octets from `Clock`, and throws what that
-/// throws.
-template <class Clock>
-void make_token(std::string& out, std::string_view owner) {
-    std::array<std::byte, token_digits / 2> octets;
-    Clock::random_octets(std::span{octets});
-    out.resize(token_digits);
-    for (std::size_t i = 0; i < octets.size(); ++i) {
-        constexpr std::string_view digits = "0123456789abcdef";
-        out[2 * i] = digits[std::to_integer<std::size_t>(octets[i] >> 4)];
-        out[2 * i + 1] = digits[std::to_integer<std::size_t>(octets[i] & std::byte{0xf})];
+inline void append_hex(std::string& out, std::span<const std::byte> octets) {
+    constexpr std::string_view digits = "0123456789abcdef";
+    for (const std::byte each : octets) {
+        out += digits[std::to_integer<std::size_t>(each >> 4)];
+        out += digits[std::to_integer<std::size_t>(each & std::byte{0xf})];
     }
-    if (!owner.empty()) {
-        out += '|';
-        out += owner;
-    }
+}
+
+inline std::string make_token(std::span<const std::byte, token_digits / 2> random, std::string_view owner,
+                              std::chrono::system_clock::time_point now) {
+    std::string token;
+    token.reserve(token_digits + owner.size() + 12);
+    append_hex(token, random);
+    token.append("|").append(owner).append("@");
+    return token += std::to_string(now.time_since_epoch() / std::chrono::seconds{1});
 }
 
 /// The secret part of a token, which must not appear in any message.
 inline std::string_view secret_of(std::string_view token) noexcept { return token.substr(0, token_digits); }
 
-/// Returns the owner's label in a token of ours; empty if it has none, or if another client has written the value.
+/// The owner's label; empty if there is none, or if another library has written the value.
 inline std::string_view owner_of(std::string_view token) noexcept {
-    const bool labelled = token.size() > token_digits && token[token_digits] == '|' &&
-                          token.substr(0, token_digits).find_first_not_of("0123456789abcdef") == token.npos;
-    return labelled ? token.substr(token_digits + 1) : std::string_view{};
+    if (token.size() <= token_digits || token.find_first_not_of("0123456789abcdef") != token_digits ||
+        token[token_digits] != '|') {
+        return {};
+    }
+    token.remove_prefix(token_digits + 1);
+    const auto at = token.find_last_not_of("0123456789");
+    return at != token.npos && token[at] == '@' && token.size() - at > 10 ? token.substr(0, at) : token;
 }
 
 } // namespace distlock::detail

@@ -15,23 +15,18 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::detail {
+namespace distlock::transport {
 
-/// The default for the maximum size of a reply, in octets. A larger one is an error.
-inline constexpr std::size_t largest_reply = std::size_t{64} * 1024;
+/// The default for the maximum size of a reply, in octets.
+inline constexpr std::size_t usual_largest_reply = std::size_t{64} * 1024;
 
-/// hiredis' reader with limits: takes octets and returns replies. failed() becomes true if a reply is too large, too
-/// deeply nested or not RESP2. The lengths that a server announces never make it allocate memory in advance. The same
-/// source works with hiredis 0.14 to 1.x.
+/// hiredis' reader with limits: takes octets and returns replies. It fails for good if a reply is too large, too deeply
+/// nested or not RESP2. The lengths that a server announces never make it allocate. Works with hiredis 0.14 to 1.x.
 class hiredis_reader {
 public:
-    /// A script may return what XREAD does, which has five. hiredis 0.14 refuses a depth above seven (processMultiBulkItem() in its read.c).
-    static constexpr int most_levels = 7;
-
-    /// `largest`: the maximum size of a reply, in octets. Throws errc::invalid_argument if the program's hiredis does not fit our header.
-    explicit hiredis_reader(std::size_t largest)
-        : largest_{largest}
-        , reader_{redisReaderCreate(), &redisReaderFree} {
+    /// Throws errc::invalid_argument if the program's hiredis does not fit our header.
+    hiredis_reader()
+        : reader_{redisReaderCreateWithFunctions(&functions_), &redisReaderFree} {
         if (!reader_) {
             throw std::bad_alloc{};
         }
@@ -40,48 +35,48 @@ public:
                                     "distlock was compiled for another version of hiredis than this program uses; "
                                     "build it again with that one"};
         }
-        functions_ = *reader_->fn;
-        make_array_ = functions_.createArray;
-        functions_.createArray = &bounded_array;
-        reader_->fn = &functions_;
+        functions_.createString = &on_string;
+        functions_.createArray = &on_array;
+        functions_.createInteger = [](const redisReadTask* task, long long value) {
+            return of(task).add([value] { return reply::integer(value); });
+        };
+        functions_.createNil = [](const redisReadTask* task) { return of(task).add(&reply::nil); };
         reader_->privdata = this;
     }
     hiredis_reader(const hiredis_reader&) = delete; // hiredis holds its address
     hiredis_reader& operator=(const hiredis_reader&) = delete;
+    ~hiredis_reader() = default;
 
     /// Call next() afterwards, which checks the size: these octets may belong to several replies.
     void feed(std::string_view octets) {
         unread_ += octets.size();
         if (!failed() && redisReaderFeed(reader_.get(), octets.data(), octets.size()) != REDIS_OK) {
-            failure_ = "hiredis' reader is out of memory";
+            fail("hiredis' reader is out of memory");
         }
     }
 
-    /// Returns the next whole reply, or nullopt if more octets are needed or the reader has failed().
-    std::optional<reply> next() {
-        if (failed()) {
+    /// The next reply, of `largest` octets at most. Nothing if more octets are needed, or if the reader has failed().
+    std::optional<reply> next(std::size_t largest) {
+        if (failed() || unread_ == 0) {
             return std::nullopt;
         }
-        void* raw = nullptr;
-        if (redisReaderGetReply(reader_.get(), &raw) != REDIS_OK) {
-            failure_ = too_big_ ? "an array in the reply is too long or too deep" : "the reply is not RESP";
-            return std::nullopt;
+        largest_ = largest;
+        void* whole = nullptr;
+        if (redisReaderGetReply(reader_.get(), &whole) != REDIS_OK) {
+            fail("the reply is not RESP");
         }
-        const std::unique_ptr<void, decltype(&freeReplyObject)> owned{raw, &freeReplyObject};
-        const std::size_t behind = owned ? reader_->len - reader_->pos : 0;
-        if (unread_ - behind > largest_) {
-            failure_ = "a reply on this connection is too large";
-            return std::nullopt;
+        const std::size_t behind = whole != nullptr ? reader_->len - reader_->pos : 0;
+        if (unread_ - behind > largest) {
+            fail("a reply on this connection is too large");
         }
-        if (!owned) {
+        if (whole != nullptr && !made_) { // hiredis skips the types of RESP3 for which it has no function from us
+            fail(unknown_type);
+        }
+        if (failed() || whole == nullptr) {
             return std::nullopt;
         }
         unread_ = behind;
-        // Until the conversion below succeeds: if it throws, this reply is lost, and later ones would go to the wrong commands.
-        failure_ = "out of memory";
-        auto made = converted(*static_cast<redisReply*>(raw));
-        failure_ = made ? std::string_view{} : "the reply has an unknown type";
-        return made;
+        return std::exchange(made_, std::nullopt);
     }
 
     bool failed() const noexcept { return !failure_.empty(); }
@@ -89,8 +84,18 @@ public:
     /// The number of octets behind the last reply.
     std::size_t unread() const noexcept { return unread_; }
 
-    /// True if a new reader has the layout that we were compiled for. That has changed behind `maxbuf` (read.h): hiredis 0.14 has an array of tasks
-    /// there, all zero, and 1.0 a limit and other members. We only look at octets that both versions allocate.
+private:
+    /// A script may return what XREAD does, which has five. hiredis 0.14 refuses more than seven.
+    static constexpr std::size_t most_levels = 7;
+    static constexpr std::string_view unknown_type = "the reply has an unknown type";
+
+    struct open_array {
+        std::size_t size;
+        std::vector<reply> elements{};
+    };
+
+    /// The reader's layout has changed behind `maxbuf` (read.h): hiredis 0.14 has an array of tasks there, all zero,
+    /// and 1.0 a limit and other members. We only look at octets that both versions allocate.
     template <class Reader>
     static bool fits_our_header(const Reader& made) noexcept {
         if constexpr (requires { made.rstack; }) {
@@ -100,62 +105,69 @@ public:
         }
     }
 
-    /// Converts a reply that hiredis has read. Returns nullopt for types that only RESP3 has.
-    static std::optional<reply> converted(const redisReply& raw) {
-        switch (raw.type) {
-        case REDIS_REPLY_NIL:
-            return reply::nil();
-        case REDIS_REPLY_INTEGER:
-            return reply::integer(raw.integer);
-        case REDIS_REPLY_STATUS:
-            return reply::status(text_of(raw));
-        case REDIS_REPLY_STRING:
-            return reply::string(text_of(raw));
-        case REDIS_REPLY_ERROR:
-            return reply::error(text_of(raw));
-        case REDIS_REPLY_ARRAY: {
-            std::vector<reply> elements;
-            elements.reserve(raw.elements);
-            for (std::size_t i = 0; i < raw.elements; ++i) {
-                auto element = converted(*raw.element[i]); // hiredis limits the depth
-                if (!element) {
-                    return std::nullopt;
-                }
-                elements.push_back(std::move(*element));
-            }
-            return reply::array(std::move(elements));
-        }
-        default: // RESP3, which nobody asked for
-            return std::nullopt;
-        }
+    static hiredis_reader& of(const redisReadTask* task) { return *static_cast<hiredis_reader*>(task->privdata); }
+
+    static void* on_string(const redisReadTask* task, char* octets, std::size_t size) {
+        const auto make = task->type == REDIS_REPLY_STATUS   ? &reply::status
+                          : task->type == REDIS_REPLY_STRING ? &reply::string
+                          : task->type == REDIS_REPLY_ERROR  ? &reply::error
+                                                             : nullptr;
+        return make == nullptr ? of(task).fail(unknown_type) : of(task).add([&] { return make({octets, size}); });
     }
 
-private:
     // `Count` is int up to hiredis 0.14 and size_t since 1.0; the type of the function pointer selects it.
     template <class Count>
-    static void* bounded_array(const redisReadTask* task, Count count) {
-        int level = 1;
-        for (const auto* parent = task->parent; parent != nullptr; parent = parent->parent) {
-            ++level;
+    static void* on_array(const redisReadTask* task, Count count) {
+        constexpr std::size_t smallest_element = 4; // ":1\r\n"
+        auto& self = of(task);
+        const auto size = static_cast<std::size_t>(count);
+        if (task->type != REDIS_REPLY_ARRAY) {
+            return self.fail(unknown_type);
         }
-        auto& self = *static_cast<hiredis_reader*>(task->privdata);
-        constexpr auto smallest_element = std::size_t{4}; // ":1\r\n"
-        if (level > most_levels || static_cast<std::size_t>(count) > self.largest_ / smallest_element) {
-            self.too_big_ = true;
-            return nullptr; // as if out of memory: hiredis stops
+        if (self.depth_ == most_levels || size > self.largest_ / smallest_element) {
+            return self.fail("an array in the reply is too long or too deep");
         }
-        return self.make_array_(task, count);
+        if (size == 0) {
+            return self.add([] { return reply::array({}); });
+        }
+        self.arrays_[self.depth_++].size = size;
+        return &self;
     }
 
-    static std::string text_of(const redisReply& raw) { return {raw.str, static_cast<std::size_t>(raw.len)}; }
+    /// Puts a value into the innermost open array, and closes the arrays that are full then.
+    template <class Make>
+    void* add(Make make) noexcept {
+        try {
+            reply value = make();
+            for (; depth_ > 0; --depth_) {
+                auto& [size, elements] = arrays_[depth_ - 1];
+                elements.push_back(std::move(value));
+                if (elements.size() < size) {
+                    return this;
+                }
+                value = reply::array(std::exchange(elements, {}));
+            }
+            made_ = std::move(value);
+            return this;
+        } catch (...) { // it must not pass through C
+            return fail("out of memory");
+        }
+    }
 
-    std::size_t largest_;
-    std::unique_ptr<redisReader, decltype(&redisReaderFree)> reader_;
+    /// Returns what makes hiredis stop.
+    void* fail(std::string_view why) noexcept {
+        failure_ = failed() ? failure_ : why;
+        return nullptr;
+    }
+
     redisReplyObjectFunctions functions_{};
-    decltype(redisReplyObjectFunctions::createArray) make_array_ = nullptr;
+    std::unique_ptr<redisReader, decltype(&redisReaderFree)> reader_;
+    open_array arrays_[most_levels]{};
+    std::size_t depth_ = 0;
+    std::optional<reply> made_;
+    std::size_t largest_ = 0;
     std::size_t unread_ = 0;
-    bool too_big_ = false;
     std::string_view failure_;
 };
 
-} // namespace distlock::detail
+} // namespace distlock::transport
