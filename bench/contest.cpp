@@ -29,7 +29,10 @@ struct board {
 
     static void* operator new(std::size_t size) {
         void* const memory = ::mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-        return memory == MAP_FAILED ? throw std::bad_alloc{} : memory;
+        if (memory == MAP_FAILED) {
+            throw std::bad_alloc{};
+        }
+        return memory;
     }
     static void operator delete(void* memory) { ::munmap(memory, sizeof(board)); }
 
@@ -57,7 +60,7 @@ void contend(const contest& rules, int me, board& all) {
         const auto asked = steady::now();
         it.lock();
         const auto got = steady::now();
-        if ((all.inside += it.weight) > rules.room) {
+        if (all.inside.fetch_add(it.weight) + it.weight > rules.room) {
             all.was_overfull = true;
         }
         is_over = got >= all.end || all.was_overfull;

@@ -21,7 +21,7 @@ struct contender {
 };
 
 template <class Lock>
-contender contender_for(std::shared_ptr<Lock> it) {
+contender contender_for(const std::shared_ptr<Lock>& it) {
     return {[it] { it->lock(); }, [it] { it->unlock(); }};
 }
 
