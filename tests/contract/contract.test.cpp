@@ -502,6 +502,7 @@ TEST_P(LeaseContract, ALeaseCanBeHandedOver) {
     auto giver = make({.fenced = true});
     const auto taker = make({.fenced = true});
     giver->lock();
+    ASSERT_TRUE(key_is(std::string{giver->token()})); // or the slowest master might never hear of it
     const auto number = giver->fence();
     const auto token = giver->detach();
     EXPECT_FALSE(giver->owns_lock());

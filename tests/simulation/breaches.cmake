@@ -101,7 +101,7 @@ plant(engine/claim_speech.hpp "kind_->replicas == 0" "(@ON@ || @TEXT@)")
 
 # detach() fails while a cut or a script is unanswered. A user's script is never repeated. adopt() only renews.
 breach(detach_during_a_cut handover)
-plant(engine/claim.hpp "one.cap != milliseconds::max()" "!@ON@ && @TEXT@")
+plant(engine/claim.hpp "one.open_cuts > 0" "!@ON@ && @TEXT@")
 breach(detach_during_a_script scripts)
 plant(engine/claim.hpp "open_scripts_ == 0" "(@ON@ || @TEXT@)")
 breach(script_repeated scripts) # in user.hpp

@@ -100,7 +100,7 @@ public:
     bool has_waited() const noexcept { return has_waited_; }
     bool is_extending() const noexcept { return extension_.what != step::none; }
     bool may_detach() const {
-        return open_scripts_ == 0 && !all().any([](const seat& one) { return one.cap != milliseconds::max(); });
+        return open_scripts_ == 0 && !all().any([](const seat& one) { return one.open_cuts > 0; });
     }
     bool has_open_script() const noexcept { return open_scripts_ > 0; }
     /// True once enough seats are free for the next owner, or their leases are over.

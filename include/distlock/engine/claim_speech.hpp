@@ -109,7 +109,8 @@ inline question claim::while_leaving(const seat& at, time_point now) const {
 
 inline void claim::send(seat& at, question asking) {
     if (asking.what == step::cut) {
-        asking.cap_before = std::exchange(at.cap, std::min(at.cap, asking.lease));
+        at.cap = std::min(at.cap, asking.lease);
+        ++at.open_cuts;
     }
     if (asking.is_attempt()) {
         at.stamp = validity(asking.sent, std::min(asking.lease, at.cap));
@@ -149,11 +150,10 @@ inline void claim::hear(const question& asking, const answer& got, time_point no
         at.has_trace = at.has_trace || (asking.is_attempt() && !is_turned_away);
         at.left_until = std::max(at.left_until, now + std::max(asking.lease, asking.stays) + place_ttl);
     }
+    at.open_cuts -= asking.what == step::cut && (!why || !may_have_run) ? 1U : 0U;
+    at.cap = at.open_cuts == 0 ? milliseconds::max() : at.cap;
     if (asking.serial == at.serial) {
         at.ignore_answer();
-        if (asking.what == step::cut && !(why && may_have_run)) {
-            at.cap = asking.cap_before;
-        }
         why ? read_failure(at, asking, std::move(*why), now) : read_reply(at, asking, *got, now);
     }
     if (phase_ != phase::gone) {

@@ -21,10 +21,9 @@ enum class step : std::uint8_t { none, set, take, ask, raise, renew, extend, cut
 struct question {
     step what = step::none;
     time_point sent{};
-    milliseconds lease{0};      ///< that it asks for; in a release, the rest of the min_hold
-    milliseconds stays{0};      ///< in a cut: the key stays this long all the same, for its min_hold
-    milliseconds cap_before{0}; ///< in a cut: the seat's
-    std::int64_t number = 0;    ///< the ticket, or the fencing number
+    milliseconds lease{0};   ///< that it asks for; in a release, the rest of the min_hold
+    milliseconds stays{0};   ///< in a cut: the key stays this long all the same, for its min_hold
+    std::int64_t number = 0; ///< the ticket, or the fencing number
     std::uint32_t seat_index = 0;
     unsigned serial = 0;
     bool wants_place = false;

@@ -49,6 +49,7 @@ struct seat {
     unsigned failures = 0;                    ///< in a row
     unsigned serial = 0;                      ///< of the one command whose answer counts
     unsigned open = 0;                        ///< commands without an answer
+    unsigned open_cuts = 0;                   ///< that may not have run yet
     verdict said = verdict::none;
     bool awaits_answer = false;
     bool is_past_set = false;
