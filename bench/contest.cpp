@@ -91,7 +91,8 @@ void contend(const contest& rules, int me, board& all) {
 
 figures figures_of(const contest& rules, const board& all, const usage& used) {
     const auto tallies = std::span{all.tallies}.first(static_cast<std::size_t>(rules.contenders));
-    const double turns = std::ranges::fold_left(tallies, 0.0, [](double sum, auto each) { return sum + each.turns; });
+    const double turns =
+        std::ranges::fold_left(tallies, 0.0, [](double sum, const auto& each) { return sum + each.turns; });
     if (turns == 0) {
         throw std::runtime_error{"nobody has got the lock in a whole batch"};
     }
