@@ -65,7 +65,7 @@ plant(protocol/scripts.hpp "ARGV[3] and ARGV[2]" "(ARGV[3] or @ON@) and ARGV[2]"
 breach(cut_keeps_the_validity extend)
 plant(engine/claim_phases.hpp "std::min(each.held_until," "@ON@ ? each.held_until : @TEXT@")
 breach(unanswered_cut_is_forgotten extend)
-plant(engine/claim_speech.hpp "!(why && may_have_run)" "(@ON@ || @TEXT@)")
+plant(engine/claim_speech.hpp "(!why || !may_have_run)" "(@ON@ || @TEXT@)")
 breach(earlier_answer_counts extend)
 plant(engine/claim_phases.hpp "each.ignore_answer(); // that" "if (!@ON@) { each.ignore_answer(); } //")
 plant(engine/claim_speech.hpp "at.owes_extension && extension_.what" "!@ON@ && @TEXT@")
