@@ -38,4 +38,4 @@ set_property(SOURCE ${distlock_include}/distlock/mutex.cpp APPEND PROPERTY COMPI
 target_include_directories(distlock_mutex PUBLIC $<BUILD_INTERFACE:${distlock_include}>)
 target_link_libraries(distlock_mutex PRIVATE distlock::distlock ${distlock_libhiredis} $<TARGET_NAME_IF_EXISTS:OpenSSL::SSL>
                                      INTERFACE ${distlock_advice})
-target_compile_definitions(distlock_mutex PRIVATE DISTLOCK_${distlock_mutex_type}_LIBRARY $<$<TARGET_EXISTS:OpenSSL::SSL>:DISTLOCK_WITH_OPENSSL>)
+target_compile_definitions(distlock_mutex PRIVATE $<$<TARGET_EXISTS:OpenSSL::SSL>:DISTLOCK_WITH_OPENSSL>)

@@ -27,7 +27,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// An exclusive lock on one key: see redis_lock.
 class asio_lock : public front::basic_asio_lock {
@@ -93,4 +93,4 @@ public:
     asio_redlock(asio_quorum&, detail::several_keys, const lock_options& = {}) = delete;
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -13,7 +13,7 @@
 
 #include <sys/random.h>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// The clock that measures leases: Linux' CLOCK_BOOTTIME. Unlike `std::chrono::steady_clock` it goes on while the
 /// machine is suspended, so a lease that has run out meanwhile is over at once.
@@ -56,4 +56,4 @@ struct lease_clock {
     }
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

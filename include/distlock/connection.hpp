@@ -10,7 +10,7 @@
 #include <string_view>
 #include <system_error>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// A transport: sends one command and returns its one reply by the deadline. Locks need no more.
 ///
@@ -37,4 +37,4 @@ concept connection =
         { c.execute(argv, deadline, ec) } -> std::same_as<reply>;
     };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -14,7 +14,7 @@
 #include <system_error>
 #include <type_traits>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// What a server needs for a login.
 struct credentials {
@@ -193,4 +193,4 @@ inline endpoint parse_url(std::string_view url) {
     return out;
 }
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -1,38 +1,36 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include <cstring>
 #include <string>
 #include <system_error>
 #include <type_traits>
 
-namespace distlock {
+namespace distlock { // NOLINT(modernize-concat-nested-namespaces): mutex.hpp is C++11
+inline namespace v0_2 {
 
 /// What can go wrong, apart from a lock being busy (which is an answer, not an error).
 ///
 /// The category maps the enumerators that have a counterpart in `std::errc` to it, so
 /// `ec == std::errc::invalid_argument` works as well as `ec == distlock::errc::invalid_argument`.
 enum class errc { // NOLINT(performance-enum-size): std::error_code holds an int
-    /// The server could not be reached, and nothing was sent: the command was NOT carried out.
+    /// The server could not be reached, so the last command was not carried out.
     unreachable = 1,
-    /// The command was sent and no answer came: it MAY have been carried out. The lock has then tried to undo it. Also if the server refuses
-    /// to undo something, such as a waiter's place in line; the message then contains the server's text.
+    /// The last command has had no answer, and may have been carried out. What an attempt may have taken is released.
     unknown_outcome,
-    /// The server answered with an error (NOAUTH, NOPERM, READONLY, OOM, WRONGTYPE, ...): the command was not carried
-    /// out. The message contains the server's text. Also for a wrong certificate (see openssl.hpp).
+    /// The server has answered with an error, which the message repeats, or is not fit for locks.
     refused,
     /// The server's reply is not RESP, is too large, or does not fit the command.
     protocol,
-    /// Bad input, refused before anything was sent: an empty or oversized key, a ttl out of range, a malformed URL, ...
+    /// A bad key, option or URL. Nothing was sent.
     invalid_argument,
-    /// A stop was requested while waiting. Nothing is left on the server, except for a place in line if it refuses writes. That expires.
+    /// A stop was requested.
     cancelled,
-    /// The server's answer came when the lease was already over: the ttl is too short for this connection. The lock was released,
-    /// except by adopt(): that leaves the token valid for another try. A contended redlock also fails like this, whatever its ttl, if the masters
-    /// slow down between the two rounds of its last attempt: their first votes only last a moment.
+    /// The lease was over before the answer came: the ttl is too short for this connection.
     lease_too_short,
-    /// The lock is not held, or its lease was lost: nothing was done.
+    /// The lock is not held, or its lease is lost.
     not_held,
-    /// Fewer replicas than lock_options::replicas have the lock. It was released.
+    /// Fewer replicas than lock_options::replicas have confirmed the grant. It is released.
     not_replicated,
 };
 
@@ -95,9 +93,26 @@ inline const std::error_category& error_category() noexcept {
 /// An enumerator as a std::error_code.
 inline std::error_code make_error_code(errc value) noexcept { return {static_cast<int>(value), error_category()}; }
 
+} // namespace v0_2
 } // namespace distlock
 
 /// @cond
 template <>
 struct std::is_error_code_enum<distlock::errc> : std::true_type {};
 /// @endcond
+
+namespace distlock { // NOLINT(modernize-concat-nested-namespaces): mutex.hpp is C++11
+inline namespace v0_2 {
+
+/// A plugin has its own category object, and std::error_code compares their addresses. These go by the name.
+/// @{
+inline bool operator==(const std::error_code& code, errc value) noexcept {
+    return code.value() == static_cast<int>(value) && std::strcmp(code.category().name(), "distlock") == 0;
+}
+inline bool operator==(errc value, const std::error_code& code) noexcept { return code == value; }
+inline bool operator!=(const std::error_code& code, errc value) noexcept { return !(code == value); }
+inline bool operator!=(errc value, const std::error_code& code) noexcept { return !(code == value); }
+/// @}
+
+} // namespace v0_2
+} // namespace distlock

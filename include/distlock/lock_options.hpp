@@ -7,7 +7,7 @@
 #include <optional>
 #include <string>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 class renewer;
 
@@ -21,7 +21,7 @@ struct lock_options {
     std::optional<std::chrono::milliseconds> ttl{};
     /// Gives each lease a fencing number, which fence() returns.
     bool fenced = false;
-    /// A label for the holder, which inspect() returns: up to 256 octets. Anybody who can read the key can read it.
+    /// The label that inspect() shows instead of `host:pid`: up to 256 octets. Anybody who can read the key can read it.
     std::string owner{};
     /// If the lock is released earlier than this after it was acquired, it stays taken until then.
     std::chrono::milliseconds min_hold{0};
@@ -44,4 +44,4 @@ struct lock_options {
     observer* observe = nullptr;
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

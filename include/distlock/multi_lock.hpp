@@ -10,7 +10,7 @@
 #include <string_view>
 #include <vector>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// Several keys at once: all of them or none.
 ///
@@ -37,4 +37,4 @@ template <front::not_a_connection Other>
 multi_lock(Other&&, const std::vector<std::string>&, const lock_options& = {})
     -> multi_lock<const front::no_connection>;
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -3,14 +3,6 @@
 // The compiled part of mutex.hpp: C++23 behind a C interface. With DISTLOCK_WITH_OPENSSL it supports TLS, and needs
 // libssl and libcrypto.
 
-// The linker hides a symbol if any object file does. So a static library must not hide the error category, or the codes
-// that a user's shared library throws would equal none of the program's.
-#ifdef DISTLOCK_STATIC_LIBRARY
-#pragma GCC visibility push(default)
-#include "distlock/error.hpp"
-#pragma GCC visibility pop
-#endif
-
 #include "distlock/mutex.hpp"
 
 #include "distlock/clock.hpp"
@@ -42,7 +34,7 @@
 
 #include <pthread.h>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// Each mutex has a copy, so it may outlive its server.
 struct distlock_server {
@@ -247,4 +239,4 @@ std::uint64_t distlock_fence(distlock_mutex* mutex, distlock_failure* why) noexc
     return guarded(*why, [mutex] { return mutex->fence(); });
 }
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

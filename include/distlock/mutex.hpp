@@ -25,7 +25,8 @@
 #endif
 /// @endcond
 
-namespace distlock {
+namespace distlock { // NOLINT(modernize-concat-nested-namespaces): mutex.hpp is C++11
+inline namespace v0_2 {
 
 /// @cond
 // The interface to mutex.cpp. It uses C types only, so that the program may have another C++ standard, standard
@@ -210,6 +211,7 @@ private:
     distlock_mutex* made_ = nullptr;
 };
 
+} // namespace v0_2
 } // namespace distlock
 
 #undef DISTLOCK_NODISCARD

@@ -21,7 +21,7 @@
 #include <string>
 #include <system_error>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// TLS by OpenSSL, for the option `tls` of any connection (include the connection's header too):
 ///
@@ -139,4 +139,4 @@ struct openssl_for_urls {
 
 } // namespace transport
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

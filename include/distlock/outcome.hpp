@@ -3,22 +3,24 @@
 
 #include <cstdint>
 #include <iosfwd>
+#if __cplusplus >= 202002L
+#include <concepts>
+#include <format>
+#endif
 
-namespace distlock {
+namespace distlock { // NOLINT(modernize-concat-nested-namespaces): mutex.hpp is C++11
+inline namespace v0_2 {
 
 /// The outcome of a release.
 enum class release_outcome : std::uint8_t {
-    /// The key held our token and was deleted. This is also the result if the first try, within the lease, was not answered and the second one
-    /// finds the key gone, or finds another owner before our lease is over. A refused try counts too, because the connection repeats it by itself.
-    /// (That is wrong if the server has lost the key, or somebody has deleted it, and the lock has not noticed.)
+    /// The lock was ours, and is released.
     released,
-    /// The key was gone already: the lease had run out, or somebody deleted the key. Readers or holders of permits may have it by now.
+    /// The key was gone already: the lease had run out, or somebody had deleted it.
     expired,
-    /// The key holds another owner's token, and was left alone. An exclusive lock on one key also says so if readers or holders of permits have it,
-    /// except for a writer within its min_hold.
+    /// Another owner has the key, which was left alone.
     taken,
-    /// With an error code: the server has not answered. Call release() again, or let the ttl free the key. Without one: only the second try was
-    /// answered, and the lease was over by then. The key is not ours any more, but nobody can tell whether the first try has freed it.
+    /// With an error code: the server has not answered. Without one: the key is not ours any more, but a lost answer hides
+    /// whether it still was.
     unknown,
 };
 
@@ -26,31 +28,56 @@ enum class release_outcome : std::uint8_t {
 enum class loss_reason : std::uint8_t {
     /// It is not lost.
     none,
-    /// It ran out by the local clock, or the server no longer had the key. Readers or holders of permits may have it by now.
+    /// It has run out, or the server no longer had the key.
     expired,
     /// Another owner has the key.
     taken,
-    /// It ran out by the local clock while the server could not be reached to extend it, or refused the watchdog's renewals. To learn the
-    /// reason, call extend() before that, for example after observer::endangered().
+    /// It has run out while the server did not answer, or refused the renewals.
     unreachable,
 };
 
-/// Prints the enumerator's name. (These are templates, so that a program's own operator is preferred.)
+/// The enumerator's name, which `<<` and std::format print too.
 /// @{
-template <class Char, class Traits>
-std::basic_ostream<Char, Traits>& operator<<(std::basic_ostream<Char, Traits>& out, release_outcome outcome) {
-    return out << (outcome == release_outcome::released  ? "released"
-                   : outcome == release_outcome::expired ? "expired"
-                   : outcome == release_outcome::taken   ? "taken"
-                                                         : "unknown");
+constexpr const char* name_of(release_outcome outcome) noexcept {
+    return outcome == release_outcome::released  ? "released"
+           : outcome == release_outcome::expired ? "expired"
+           : outcome == release_outcome::taken   ? "taken"
+                                                 : "unknown";
 }
-template <class Char, class Traits>
-std::basic_ostream<Char, Traits>& operator<<(std::basic_ostream<Char, Traits>& out, loss_reason why) {
-    return out << (why == loss_reason::none      ? "none"
-                   : why == loss_reason::expired ? "expired"
-                   : why == loss_reason::taken   ? "taken"
-                                                 : "unreachable");
+constexpr const char* name_of(loss_reason why) noexcept {
+    return why == loss_reason::none      ? "none"
+           : why == loss_reason::expired ? "expired"
+           : why == loss_reason::taken   ? "taken"
+                                         : "unreachable";
 }
 /// @}
 
+/// These are templates, so that a program's own operator is preferred.
+/// @{
+template <class Char, class Traits>
+std::basic_ostream<Char, Traits>& operator<<(std::basic_ostream<Char, Traits>& out, release_outcome outcome) {
+    return out << distlock::name_of(outcome);
+}
+template <class Char, class Traits>
+std::basic_ostream<Char, Traits>& operator<<(std::basic_ostream<Char, Traits>& out, loss_reason why) {
+    return out << distlock::name_of(why);
+}
+/// @}
+
+} // namespace v0_2
 } // namespace distlock
+
+#if __cplusplus >= 202002L
+/// @cond
+// A partial specialisation, so that a program's own one is preferred.
+template <class Outcome, class Char>
+    requires std::same_as<Char, char> &&
+             (std::same_as<Outcome, distlock::release_outcome> || std::same_as<Outcome, distlock::loss_reason>)
+struct std::formatter<Outcome, Char> : std::formatter<const Char*, Char> {
+    template <class Context>
+    auto format(Outcome outcome, Context& out) const {
+        return std::formatter<const Char*, Char>::format(distlock::name_of(outcome), out);
+    }
+};
+/// @endcond
+#endif

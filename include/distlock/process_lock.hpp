@@ -20,7 +20,7 @@
 #include <string>
 #include <system_error>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// How a process_lock shares with other processes.
 struct pass_options {
@@ -202,4 +202,4 @@ private:
     detail::duration longest_run_{};
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -21,7 +21,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// How a quorum waits for its masters.
 struct quorum_options {
@@ -123,4 +123,4 @@ private:
     }
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -14,7 +14,7 @@
 #include <system_error>
 #include <utility>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// A lock that many readers hold at once, or one writer alone.
 ///
@@ -79,4 +79,4 @@ template <front::not_a_connection Other>
 read_write_lock(Other&&, const front::key_argument&, const lock_options& = {})
     -> read_write_lock<const front::no_connection>;
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -19,7 +19,7 @@
 #include <system_error>
 #include <utility>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 namespace front {
 
@@ -158,4 +158,4 @@ private:
     }
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -22,7 +22,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// A connection that a `sw::redis::Redis` makes, with its server or Sentinel, login and TLS. It takes none from the
 /// pool of redis-plus-plus. All threads may use it at any time; a thread of its own sends their commands, one at a
@@ -139,4 +139,4 @@ private:
 
 static_assert(connection<redis_plus_plus>);
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -11,7 +11,7 @@
 #include <array>
 #include <utility>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// An exclusive lock on several independent masters. Whoever holds the key on more than half of them has the lock, so it
 /// survives the loss of the others (https://redis.io/docs/latest/develop/use/patterns/distributed-locks/).
@@ -34,4 +34,4 @@ private:
     using basic_lock::eval_if_held; // no script is atomic across masters
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -7,7 +7,7 @@
 #include <memory>
 #include <utility>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// What lock_options::watchdog points to: a connection with a thread. A watchdog is one, and our connections have one.
 class renewer {
@@ -35,4 +35,4 @@ private:
     const void* unshared_;
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

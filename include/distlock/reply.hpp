@@ -9,7 +9,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// One reply of the server, as a small value that owns its data. Transports (and tests) make it with the named
 /// constructors below; short texts such as "OK" and integers allocate nothing.
@@ -90,4 +90,4 @@ private:
     std::vector<reply> elements_;
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -12,7 +12,7 @@
 /// How a waiter paces its attempts. The first attempt is always made at once; a policy decides what happens
 /// between a busy answer and the next attempt. The caller's deadline shortens any pause.
 /// A policy must not use the lock that calls it.
-namespace distlock::retry {
+namespace distlock::inline v0_2::retry {
 
 using std::chrono::milliseconds;
 using std::chrono::nanoseconds;
@@ -146,9 +146,9 @@ struct switch_after {
 template <class Duration, class First, class Then>
 switch_after(Duration, First, Then) -> switch_after<First, Then>;
 
-} // namespace distlock::retry
+} // namespace distlock::inline v0_2::retry
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// A retry policy: anything that can be called with a `retry::attempt` and returns a pause or a duration, for example a lambda.
 template <class P>
@@ -156,4 +156,4 @@ concept retry_policy = std::move_constructible<P> && requires(P& policy, const r
     { policy(now) } -> std::convertible_to<retry::pause>;
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -9,7 +9,7 @@
 #include <array>
 #include <cstdint>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// A number of permits for all machines together. Each object takes one at a time, with a lease of its own.
 ///
@@ -33,4 +33,4 @@ template <front::not_a_connection Other>
 semaphore(Other&&, const front::key_argument&, std::int64_t, const lock_options& = {})
     -> semaphore<const front::no_connection>;
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

@@ -11,7 +11,7 @@
 #include <memory>
 #include <utility>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// Renews leases that would not be renewed otherwise: those with a `ttl`, and those over a hiredis_ref or a transport of
 /// your own.
@@ -61,4 +61,4 @@ private:
 template <front::not_a_connection Other>
 watchdog(Other&&) -> watchdog<const front::no_connection>;
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

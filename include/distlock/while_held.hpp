@@ -13,7 +13,7 @@
 #include <system_error>
 #include <utility>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// Waits for the lock, runs `work` while it holds it, and releases it, even if `work` throws: leader election in one call.
 ///
@@ -51,4 +51,4 @@ bool while_held(Lock& lock, const std::stop_token& stop, Work&& work) {
     return outcome != release_outcome::expired && outcome != release_outcome::taken;
 }
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

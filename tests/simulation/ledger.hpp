@@ -41,7 +41,7 @@ public:
     }
 
     /// A token's label is the name of its user.
-    void note_rival(const packet& sent) { rivals_[std::string{detail::owner_of(sent.token)}] = world_.now(); }
+    void note_rival(const packet& sent) { rivals_[std::string{detail::label_of(sent.token).owner}] = world_.now(); }
     bool has_met_rival(const std::string& user, instant since) {
         return rivals_.contains(user) && rivals_[user] >= since;
     }
@@ -54,7 +54,7 @@ public:
 
     void count_command(const site& where, const packet& sent) {
         constexpr int most_each_second = 400;
-        auto& [second, count] = talk_[{where.number, std::string{detail::owner_of(sent.token)}}];
+        auto& [second, count] = talk_[{where.number, std::string{detail::label_of(sent.token).owner}}];
         count = std::exchange(second, world_.now() / 1s) == world_.now() / 1s ? count + 1 : 1;
         require(count <= most_each_second, "a user's claims talk in a storm");
         ++commands;
@@ -82,7 +82,7 @@ private:
         const auto known = static_cast<std::size_t>(std::ranges::find(protocol::all_scripts, sent.script) -
                                                     protocol::all_scripts.begin());
         std::string text = (known < names.size() ? names.at(known) : sent.words[0]) + ' ' + sent.key + ' ';
-        text.append(detail::owner_of(sent.token)).append("/").append(sent.token.substr(0, 4));
+        text.append(detail::label_of(sent.token).owner).append("/").append(sent.token.substr(0, 4));
         for (auto word = std::ranges::find(sent.words, sent.token) + 1; word != sent.words.end(); ++word) {
             text += ' ' + *word;
         }

@@ -38,7 +38,7 @@ public:
         }
         for (const auto word : what.words) {
             sent.words.emplace_back(word);
-            sent.token = detail::owner_of(word).empty() ? sent.token : word;
+            sent.token = detail::label_of(word).owner.empty() ? sent.token : word;
         }
         ledger_.count_command(site_, sent);
         unsent_.push_back({std::make_shared<packet>(std::move(sent)), std::move(then), what.is_attempt,

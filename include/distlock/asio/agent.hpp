@@ -14,7 +14,7 @@
 #include <tuple>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// What an operation is to do.
 struct task {
@@ -175,6 +175,9 @@ private:
 
     void hear(claim& from, engine::news what, time_point now) override {
         client_.events.timers().set(*this, now); // the claim is in the middle of a step
+        if (what == engine::news::outage) {
+            return tell(&observer::outage, lock_.reason_for_outage(from));
+        }
         if (what == engine::news::changed || &from != lease().get()) {
             return;
         }
@@ -326,6 +329,9 @@ private:
         if (got) {
             std::get<T>(one.results) = *got;
         } else {
+            if (got.error().is_news()) {
+                tell(&observer::failed, got.error().code, got.error().text);
+            }
             one.failure = std::make_unique<error>(std::move(got.error()));
         }
         one.grant = grants_;
@@ -403,4 +409,4 @@ private:
     bool is_closed_ = false;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -12,7 +12,7 @@
 #include <string_view>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// The members of every lock for Asio. They are those of the blocking locks, with `async_` in front.
 ///
@@ -120,4 +120,4 @@ private:
     std::shared_ptr<agent> agent_;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -7,22 +7,22 @@
 #include <boost/asio.hpp>
 #include <boost/asio/experimental/parallel_group.hpp>
 
-namespace distlock::detail {
+namespace distlock::inline v0_2::detail {
 namespace net = boost::asio;
 using net_error = boost::system::error_code;
 using net_exception = boost::system::system_error;
-} // namespace distlock::detail
+} // namespace distlock::inline v0_2::detail
 #else
 #include <asio.hpp>
 #include <asio/experimental/parallel_group.hpp>
 
 #include <system_error>
 
-namespace distlock::detail {
+namespace distlock::inline v0_2::detail {
 namespace net = ::asio;
 using net_error = std::error_code;
 using net_exception = std::system_error;
-} // namespace distlock::detail
+} // namespace distlock::inline v0_2::detail
 #endif
 
 #if !defined(ASIO_HAS_CO_AWAIT) && !defined(BOOST_ASIO_HAS_CO_AWAIT)

@@ -11,7 +11,7 @@
 #include <utility>
 
 /// Completion tokens, handlers and their executors.
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// Returns what keeps the context of `executor` running. A work guard lets go before it has destroyed its copy of the
 /// executor, which is too early if the context is another thread's. Only executors of the old kind need one.
@@ -111,4 +111,4 @@ auto initiate(const std::shared_ptr<agent>& of, Token&& token, Make make_task) {
         initiation<Make, Results...>{of, std::move(make_task)}, token);
 }
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -17,7 +17,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 namespace front {
 
@@ -110,4 +110,4 @@ public:
         : asio_connection{where, like} {}
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

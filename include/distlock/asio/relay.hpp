@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 namespace net = detail::net;
 
@@ -145,4 +145,4 @@ private:
     bool is_scheduled_ = false;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

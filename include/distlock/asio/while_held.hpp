@@ -11,7 +11,7 @@
 #include <system_error>
 #include <utility>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 namespace front {
 
@@ -79,4 +79,4 @@ detail::net::awaitable<bool> while_held(Lock& lock, detail::net::awaitable<void>
     co_return outcome != release_outcome::expired&& outcome != release_outcome::taken;
 }
 
-} // namespace distlock
+} // namespace distlock::inline v0_2

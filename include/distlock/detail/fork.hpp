@@ -12,7 +12,7 @@
 #include <pthread.h>
 #include <unistd.h>
 
-namespace distlock::detail {
+namespace distlock::inline v0_2::detail {
 
 /// Counts the forks that have led to this process. That costs nothing to read, while getpid() is a system call.
 class fork_counter {
@@ -103,4 +103,4 @@ private:
     mutable std::atomic<entry*> current_{nullptr};
 };
 
-} // namespace distlock::detail
+} // namespace distlock::inline v0_2::detail

@@ -3,7 +3,7 @@
 
 #include <cerrno>
 
-namespace distlock::detail {
+namespace distlock::inline v0_2::detail {
 
 /// Restores errno at the end of its scope. A guard unlocks between `return ::open(...)` and the caller's look at errno.
 class kept_errno {
@@ -18,4 +18,4 @@ private:
     int before_;
 };
 
-} // namespace distlock::detail
+} // namespace distlock::inline v0_2::detail

@@ -6,7 +6,7 @@
 #include <string_view>
 
 /// Prepares texts for error messages, and removes secrets from them.
-namespace distlock::detail {
+namespace distlock::inline v0_2::detail {
 
 /// Returns `octets` in quotes, for one line of a log. Octets that are not printable become \xNN, and a long text is cut
 /// off.
@@ -42,4 +42,4 @@ inline std::string redacted(std::string_view text, std::string_view secret) {
     return out;
 }
 
-} // namespace distlock::detail
+} // namespace distlock::inline v0_2::detail

@@ -6,7 +6,7 @@
 #include <string_view>
 #include <system_error>
 
-namespace distlock::detail {
+namespace distlock::inline v0_2::detail {
 
 /// Returns `text` as a number of this type, or nullopt if any part of it is not.
 template <class Number>
@@ -16,4 +16,4 @@ std::optional<Number> number_in(std::string_view text) noexcept {
     return read.ec == std::errc{} && read.ptr == text.data() + text.size() ? std::optional{number} : std::nullopt;
 }
 
-} // namespace distlock::detail
+} // namespace distlock::inline v0_2::detail

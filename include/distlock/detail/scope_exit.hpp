@@ -3,7 +3,7 @@
 
 #include <utility>
 
-namespace distlock::detail {
+namespace distlock::inline v0_2::detail {
 
 /// Calls a function at the end of its scope, also if an exception ends it. The function must not throw.
 template <class Function>
@@ -19,4 +19,4 @@ private:
     Function what_;
 };
 
-} // namespace distlock::detail
+} // namespace distlock::inline v0_2::detail

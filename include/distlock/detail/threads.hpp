@@ -17,7 +17,7 @@
 #include <signal.h> // NOLINT(modernize-deprecated-headers): POSIX has more in it than <csignal>
 #include <unistd.h>
 
-namespace distlock::detail {
+namespace distlock::inline v0_2::detail {
 
 /// Names a thread. Unlike a std::thread::id, it is not given to the next thread as soon as this one has ended.
 using thread_number = ::pid_t;
@@ -112,4 +112,4 @@ private:
     std::shared_ptr<state> shared_ = std::make_shared<state>();
 };
 
-} // namespace distlock::detail
+} // namespace distlock::inline v0_2::detail

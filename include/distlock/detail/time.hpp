@@ -7,7 +7,7 @@
 #include <chrono>
 #include <optional>
 
-namespace distlock::detail {
+namespace distlock::inline v0_2::detail {
 
 using time_point = lease_clock::time_point;
 using duration = lease_clock::duration;
@@ -45,4 +45,4 @@ constexpr duration sleep_for(time_point until, time_point now) noexcept {
     return until <= now ? duration::zero() : std::min<duration>(until - now, std::chrono::hours{1});
 }
 
-} // namespace distlock::detail
+} // namespace distlock::inline v0_2::detail

@@ -5,6 +5,7 @@
 #include <type_traits>
 
 namespace distlock { // NOLINT(modernize-concat-nested-namespaces): mutex.hpp is C++11
+inline namespace v0_2 {
 namespace detail {
 
 /// For deleted constructors. Without them, `{"a", "b"}` would compile as one string between two unrelated pointers. The compiler shows the name of
@@ -40,4 +41,5 @@ struct mistaken_urls {
 };
 
 } // namespace detail
+} // namespace v0_2
 } // namespace distlock

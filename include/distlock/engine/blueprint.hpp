@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 class loop;
 class home;
@@ -33,4 +33,4 @@ const blueprint& plan_of(const home& which) noexcept;
 bool wait_for_releases(const home& which, milliseconds timeout);
 /// @}
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

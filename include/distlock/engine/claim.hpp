@@ -18,13 +18,14 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 enum class news : std::uint8_t {
     changed, ///< a wait, an extension or a release may have ended
     renewed,
     endangered,
     lost,
+    outage, ///< its servers have given no useful answer for a second
 };
 
 /// Who has started a claim. It hears of it under the loop's mutex, so it only takes notes.
@@ -56,14 +57,16 @@ public:
         std::string mark{};   ///< the beginning of its token
     };
 
-    claim(context& home, std::shared_ptr<const terms> kind, const request& asked, std::string token);
+    /// Without a token it makes one. `ticket` is that of the wait which this claim goes on with.
+    claim(context& home, std::shared_ptr<const terms> kind, const request& asked, std::string token,
+          std::int64_t ticket = 0);
 
     /// Makes `owner.current` a new claim, and sends its first commands. `token` is only for manner::adopt.
     static void start(context& home, claimant& owner, std::shared_ptr<const terms> kind, const request& asked,
                       time_point now, std::string token = {});
-    /// Sends a past release once more to a server that may have missed it. If it `is_needed`, flush() waits for it.
-    static void release_again(context& home, const context::past_lease& past, const link& server, bool is_needed,
-                              time_point now);
+    /// Releases a token that this process does not hold, at one server or at all. If it `is_needed`, flush() waits for it.
+    static void release(context& home, const context::past_lease& lease, const link* server, bool is_needed,
+                        time_point now, claimant* owner = nullptr);
 
     // ---- for the claimant
 
@@ -135,6 +138,7 @@ private:
     time_point judge_lease(time_point now);
     time_point judge_extension(time_point now);
     time_point judge_release(time_point now);
+    time_point judge_contact(time_point now);
 
     // claim_speech.hpp
     time_point speak_if_due(std::size_t index, time_point now);
@@ -169,7 +173,7 @@ private:
     time_point keep_until_{};     // the min_hold
     time_point split_ends_ = never;
     time_point left_at_{};
-    std::int64_t ticket_ = 0; // a quorum's: the time of day at which the wait began, in us
+    std::int64_t ticket_ = 0; // the time of day at which the wait began, in us
     std::uint64_t fence_ = 0;
     std::uint64_t attempts_ = 0;
     std::size_t next_key_ = 0; // the first that we do not hold
@@ -179,11 +183,13 @@ private:
     loss_reason lost_ = loss_reason::none;
     bool was_forgotten_ = false; // by the servers, so that a key that is ours again proves nothing
     bool is_endangered_ = false;
+    bool is_cut_off_ = false;
     bool has_waited_ = false;
     bool has_looked_for_deadlock_ = false;
 };
 
-inline claim::claim(context& home, std::shared_ptr<const terms> kind, const request& asked, std::string token)
+inline claim::claim(context& home, std::shared_ptr<const terms> kind, const request& asked, std::string token,
+                    std::int64_t ticket)
     : home_{home}
     , kind_{std::move(kind)}
     , asked_{asked}
@@ -191,9 +197,9 @@ inline claim::claim(context& home, std::shared_ptr<const terms> kind, const requ
     if (token_.empty()) {
         std::array<std::byte, detail::token_digits / 2> random{};
         home.random_octets(random);
-        const auto today = home.time_of_day();
-        token_ = detail::make_token(random, kind_->owner, today);
-        ticket_ = today.time_since_epoch() / std::chrono::microseconds{1};
+        ticket_ = ticket != 0 ? ticket : home.time_of_day().time_since_epoch() / std::chrono::microseconds{1};
+        token_ = detail::make_token(random, kind_->owner.empty() ? home.label : kind_->owner,
+                                    std::chrono::system_clock::time_point{std::chrono::microseconds{ticket_}});
     }
     const bool sets = asked.begins_with_set && asked.how != manner::adopt && kind_->room == 1 && !kind_->is_fenced;
     seats_.reserve(home.links.size() * kind_->keys.size());
@@ -213,18 +219,22 @@ inline void claim::start(context& home, claimant& owner, std::shared_ptr<const t
     made->ring(now);
 }
 
-inline void claim::release_again(context& home, const context::past_lease& past, const link& server, bool is_needed,
-                                 time_point now) {
-    const auto made = std::make_shared<claim>(home, past.kind, request{}, past.token);
+inline void claim::release(context& home, const context::past_lease& lease, const link* server, bool is_needed,
+                           time_point now, claimant* owner) {
+    const auto made = std::make_shared<claim>(home, lease.kind, request{}, lease.token);
     for (seat& each : made->seats_) {
-        each.has_trace = each.server == &server;
-        each.left_until = past.left_until;
+        each.has_trace = server == nullptr || each.server == server;
+        each.left_until = lease.left_until;
     }
-    made->keep_until_ = past.keep_until;
+    made->keep_until_ = lease.keep_until;
     made->enroll();
     made->begin_to_leave(now);
     if (!is_needed) {
         made->close_release();
+    }
+    if (owner != nullptr) {
+        made->owner_ = owner;
+        owner->current = made;
     }
     home.schedule->set(*made, now);
 }
@@ -266,7 +276,10 @@ inline void claim::ring(time_point now) {
     } else if (phase_ == phase::leaving) {
         next = std::min(next, judge_release(now));
     }
+    if (kind_->is_observed && !is_released()) {
+        next = std::min(next, judge_contact(now));
+    }
     home_.schedule->set(*this, phase_ == phase::gone ? never : next);
 }
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

@@ -9,7 +9,7 @@
 #include <utility>
 
 /// What a claim makes of its seats. Each judge_...() may change the phase, and returns when to look again.
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 inline void claim::count_votes(time_point now) {
     const time_point before = valid_until_;
@@ -34,6 +34,14 @@ inline void claim::count_votes(time_point now) {
     } else if (valid_until_ = until; until > before && !is_extending()) {
         tell(news::renewed, now);
     }
+}
+
+inline time_point claim::judge_contact(time_point now) {
+    const time_point is_outage_at = detail::after(unanswered_since(all()), std::chrono::seconds{1});
+    if (!std::exchange(is_cut_off_, is_outage_at <= now) && is_cut_off_) {
+        tell(news::outage, now);
+    }
+    return is_cut_off_ ? never : is_outage_at;
 }
 
 // ---- waiting
@@ -134,8 +142,7 @@ inline void claim::give_up(std::optional<failure> why, time_point now) {
 inline void claim::begin_anew(time_point now) {
     request again = asked_;
     again.begins_with_set = false;
-    const auto next = std::make_shared<claim>(home_, kind_, again, std::string{});
-    next->ticket_ = ticket_;
+    const auto next = std::make_shared<claim>(home_, kind_, again, std::string{}, ticket_);
     next->round_ = round_ + 1;
     next->attempts_ = attempts_;
     next->has_waited_ = true;
@@ -323,7 +330,11 @@ inline void claim::end(time_point now) {
         home_.remember({kind_, token_, keep_until_, left_until}, now);
     }
     home_.schedule->set(*this, never);
-    home_.claims.erase(token_);
+    const auto [first, last] = home_.claims.equal_range(token_);
+    if (const auto entry = std::find_if(first, last, [&](const auto& each) { return each.second == alive; });
+        entry != last) {
+        home_.claims.erase(entry);
+    }
     home_.seats -= seats_.size();
     close_release();
     tell(news::changed, now);
@@ -350,4 +361,4 @@ inline release_outcome claim::outcome() const {
     return is_taken ? release_outcome::taken : release_outcome::expired;
 }
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

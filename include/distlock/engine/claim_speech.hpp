@@ -13,7 +13,7 @@
 #include <utility>
 
 /// What each seat of a claim says, and what the answers and calls do to it.
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 /// Returns when this seat has to be looked at again.
 inline time_point claim::speak_if_due(std::size_t index, time_point now) {
@@ -341,4 +341,4 @@ inline void claim::speak_again(const link& server, bool is_replaced, time_point 
     }
 }
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

@@ -5,6 +5,7 @@
 #include "distlock/detail/definition.hpp"
 #include "distlock/detail/fork.hpp"
 #include "distlock/detail/threads.hpp"
+#include "distlock/detail/token.hpp"
 #include "distlock/engine/blueprint.hpp"
 #include "distlock/engine/link.hpp"
 #include "distlock/engine/loop.hpp"
@@ -21,7 +22,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 /// A connection object at work in one process: a loop, its links and their claims.
 class client final : public registry {
@@ -30,6 +31,7 @@ public:
         : events{plan.has_thread} {
         schedule = &events.timers();
         patience = plan.patience;
+        label = detail::name_of_this_process();
         for (const auto& make : plan.links) {
             links.push_back(make(events, *this));
         }
@@ -116,4 +118,4 @@ DISTLOCK_DEFINITION bool wait_for_releases(const home& which, milliseconds timeo
     return which.here().wait_for_releases(detail::after(lease_clock::now(), std::max(timeout, milliseconds{0})));
 }
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

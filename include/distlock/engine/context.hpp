@@ -18,7 +18,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 class claim;
 
@@ -74,10 +74,12 @@ public:
     }
 
     timers* schedule = nullptr;
+    std::string label;                        ///< of a lock that names no owner
     std::vector<std::unique_ptr<link>> links; ///< one, or the masters of a quorum
     milliseconds patience{0};                 ///< how long a try waits for the master whose vote would decide
-    std::unordered_map<std::string_view, std::shared_ptr<claim>> claims; ///< by token, until each is gone
-    std::size_t seats = 0;                                               ///< of all these claims
+    /// By token, until each is gone. Only force_release() makes a second one with the same token.
+    std::unordered_multimap<std::string_view, std::shared_ptr<claim>> claims;
+    std::size_t seats = 0; ///< of all these claims
     open_releases releases;
     /// Keys whose release has had to be repeated, so that a later attempt may have overtaken it.
     std::map<std::pair<const link*, std::string>, int> repeated_releases;
@@ -87,4 +89,4 @@ protected:
     ~context() = default;
 };
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

@@ -18,7 +18,7 @@
 #include <system_error>
 #include <vector>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 /// What will come of saying it again.
 enum class outlook : std::uint8_t {
@@ -64,6 +64,8 @@ struct command {
     milliseconds replica_timeout{0};
     /// When the caller stops waiting. Only a link that blocks the caller's thread needs to know.
     time_point deadline = never;
+    /// Its reply may be larger than the user has allowed for those of execute().
+    std::size_t largest_reply = 0;
 };
 
 /// All that the engine knows of a server. One server, sentinels, a cluster and a user's transport are four classes behind
@@ -111,4 +113,4 @@ public:
     virtual std::string address() const = 0;
 };
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

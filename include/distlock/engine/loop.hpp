@@ -23,7 +23,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 /// The one place that waits: for sockets, for timers, and for other threads. Everything of one connection object runs
 /// under its mutex, and nothing there blocks or calls the user's code.
@@ -315,4 +315,4 @@ private:
     std::shared_ptr<loop::bell> spare_;
 };
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

@@ -10,7 +10,7 @@
 #include <string>
 
 /// When a caller stops waiting, and what it is told then.
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 /// An answer is worth waiting for: this long after the server's last sign of life, whatever the deadline.
 inline constexpr milliseconds grace{500};
@@ -91,4 +91,4 @@ inline failure trouble(const tally& all) {
     return told;
 }
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

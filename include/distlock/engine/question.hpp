@@ -12,7 +12,7 @@
 #include <cstdint>
 #include <string_view>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 /// The commands that a seat can send. All but `set` are scripts of protocol/scripts.hpp.
 enum class step : std::uint8_t { none, set, take, ask, raise, renew, extend, cut, drop, release };
@@ -114,4 +114,4 @@ struct question {
     }
 };
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

@@ -13,7 +13,7 @@
 #include <cstdint>
 #include <string_view>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 /// Brings the links' news to the claims that it concerns.
 class registry : public context, public link::listener {
@@ -31,7 +31,7 @@ public:
         std::size_t index = 0;
         duration::rep stamp = 0;
         if (read(fence, ' ') && read(index, '.') && read(stamp, ' ')) {
-            if (const auto found = claims.find(message); found != claims.end()) {
+            for (auto [found, end] = claims.equal_range(message); found != end; ++found) {
                 found->second->called(from, index, time_point{duration{stamp}}, fence, now);
             }
         }
@@ -52,7 +52,7 @@ public:
             return left.left_until < right.left_until;
         });
         if (last != past.end() && last->left_until > now && !claims.contains(last->token)) {
-            claim::release_again(*this, *last, which, false, now);
+            claim::release(*this, *last, &which, false, now);
         }
     }
 
@@ -62,7 +62,7 @@ public:
         }
         for (const auto& each : past) {
             if (each.left_until > now && !claims.contains(each.token)) {
-                claim::release_again(*this, each, which, true, now);
+                claim::release(*this, each, &which, true, now);
             }
         }
     }
@@ -83,4 +83,4 @@ protected:
     ~registry() = default;
 };
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

@@ -13,7 +13,7 @@
 #include <span>
 #include <utility>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 /// What a server has last said of a key.
 enum class verdict : std::uint8_t {
@@ -155,4 +155,4 @@ struct tally {
     }
 };
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

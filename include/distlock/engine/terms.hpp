@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 /// What kind of lease a lock object asks for. It never changes.
 struct terms {
@@ -28,6 +28,7 @@ struct terms {
     bool is_renewed = true;
     bool is_watched = true; ///< it speaks while it is held, which takes a loop with a thread
     bool is_fenced = false;
+    bool is_observed = false;
 };
 
 enum class manner : std::uint8_t {
@@ -59,4 +60,4 @@ constexpr time_point validity(time_point sent, milliseconds lease) noexcept {
     return sent + lease - duration{lease} / 100 - milliseconds{2};
 }
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

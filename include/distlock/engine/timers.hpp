@@ -7,7 +7,7 @@
 #include <limits>
 #include <vector>
 
-namespace distlock::engine {
+namespace distlock::inline v0_2::engine {
 
 using detail::duration;
 using detail::milliseconds;
@@ -90,4 +90,4 @@ private:
     std::vector<entry> heap_;
 };
 
-} // namespace distlock::engine
+} // namespace distlock::inline v0_2::engine

@@ -17,7 +17,7 @@
 #include <type_traits>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// A key as a constructor takes it: anything that converts to a std::string. It is not copied before it has been checked.
 class key_argument {
@@ -70,4 +70,4 @@ struct recipe {
     }
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -19,7 +19,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// The members of every lock on a server, beside those of `lockable`.
 ///
@@ -190,4 +190,4 @@ private:
     std::unique_ptr<state, state_deleter> state_;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

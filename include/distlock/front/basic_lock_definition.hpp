@@ -16,7 +16,7 @@
 #include <utility>
 
 /// Leads each call on a lock object to this process's `owner`.
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 struct basic_lock::state {
     settings lock;
@@ -113,4 +113,4 @@ DISTLOCK_DEFINITION void basic_lock::close() noexcept {
     }
 }
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -16,7 +16,7 @@
 #include <system_error>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// The members that all our connections with a thread have. All threads may use them at once.
 class connection_base {
@@ -59,4 +59,4 @@ private:
     detail::per_process<std::string> last_error_;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -11,7 +11,7 @@
 #include <system_error>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// A script's first key follows its text and the number of keys.
 inline std::string_view key_of(std::span<const std::string_view> argv) noexcept {
@@ -42,4 +42,4 @@ DISTLOCK_DEFINITION std::string connection_base::last_error() const {
     return last_error_.get();
 }
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

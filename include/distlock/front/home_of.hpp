@@ -12,7 +12,7 @@
 #include <system_error>
 #include <type_traits>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// One of the library's connections, as opposed to a user's transport.
 template <class Conn>
@@ -50,4 +50,4 @@ struct no_connection {
 template <class T>
 concept not_a_connection = !(std::is_lvalue_reference_v<T> && connection<std::remove_reference_t<T>>);
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -3,124 +3,179 @@
 
 #include "distlock/detail/token.hpp"
 #include "distlock/engine/client.hpp"
+#include "distlock/front/inquiry.hpp"
 #include "distlock/front/limits.hpp"
 #include "distlock/front/result.hpp"
 #include "distlock/lock_info.hpp"
+#include "distlock/protocol/key_names.hpp"
 #include "distlock/protocol/scripts.hpp"
-#include "distlock/protocol/words.hpp"
 
 #include <algorithm>
 #include <chrono>
-#include <memory>
+#include <cstdint>
+#include <expected>
+#include <iterator>
 #include <optional>
+#include <span>
+#include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
-/// Asks all servers of a connection who holds a key, until a majority agrees or all have answered.
-class inspection : public std::enable_shared_from_this<inspection> {
+inline std::unexpected<error> fail(const engine::failure& why, std::string_view key, const engine::home& home) {
+    auto made = fail(why.code, key, home.plan.address, why.reason);
+    made.error().thrown = why.thrown;
+    return made;
+}
+
+/// Reads who holds keys, and who waits for them.
+class inspection {
 public:
-    inspection(engine::client& client, std::string_view key)
-        : client_{client}
-        , key_{std::string{key}, false} {}
+    using finding = std::expected<std::optional<lock_info>, engine::failure>;
 
-    std::expected<std::optional<lock_info>, engine::failure> run() {
-        auto held = client_.events.enter();
-        client_.events.start();
-        for (const auto& server : client_.links) {
-            ask(*server, key_.sharers, 3, lease_clock::now());
+    /// With `only_locks`, a key counts as free unless its value is certainly a lock's.
+    static std::vector<finding> of(engine::client& client, std::span<const std::string> keys, bool only_locks) {
+        const std::size_t servers = client.links.size();
+        std::vector<query> all;
+        for (const auto& key : keys) {
+            for (const auto& server : client.links) {
+                all.push_back(first_page(*server, key, only_locks));
+            }
         }
-        const std::size_t majority = client_.links.size() / 2 + 1;
-        waiters_.wait(client_.events, held, deadline_, [&] {
-            return answers_.size() + failures_ == client_.links.size() || votes_for(favourite(true)) >= majority;
-        });
-        if (const auto* const free = favourite(true); votes_for(free) >= majority) {
-            return *free;
+        do {
+            inquiry::run(client, all, (servers - 1) / 2);
+        } while (std::count_if(all.begin(), all.end(), &does_with_fewer_keys) > 0);
+        std::vector<finding> found;
+        for (std::size_t i = 0; i < keys.size(); ++i) {
+            const auto chosen = vote(std::span{all}.subspan(i * servers, servers));
+            found.push_back(!chosen              ? std::unexpected{chosen.error()}
+                            : *chosen == nullptr ? finding{}
+                                                 : read(client, **chosen));
         }
-        if (const auto* const holder = favourite(false)) {
-            return *holder;
-        }
-        return std::unexpected{failure_};
+        return found;
     }
 
 private:
-    using answer = std::optional<lock_info>;
-
-    void ask(engine::link& server, std::string_view sharers, int tries, detail::time_point now) {
-        protocol::words words;
-        words.keys({key_.lock, sharers});
-        server.send(
-            {.key = key_.lock, .words = words.all(), .script = &protocol::holder, .deadline = deadline_},
-            [self = shared_from_this(), &server, sharers, tries](const engine::answer& got, detail::time_point then) {
-                if (const auto why = self->read(got)) {
-                    const bool is_side_key = !sharers.empty() && protocol::refuses_side_keys(why->reason);
-                    const bool is_silence = then > self->deadline_ - patience + engine::grace;
-                    if (tries > 1 && (is_side_key || (why->next == engine::outlook::passes && !is_silence))) {
-                        return self->ask(server, is_side_key ? "" : sharers, tries - 1, then);
-                    }
-                    self->failure_ = *why;
-                    ++self->failures_;
-                }
-                self->waiters_.wake(self->client_.events);
-            },
-            now);
+    static query first_page(engine::link& server, const std::string& key, bool only_locks) {
+        const protocol::key_names names{key, true};
+        query made{&server, key, {"1", key}, &protocol::holder};
+        if (!names.line.empty()) {
+            made.words = {"5", key, names.sharers, names.line, names.places, names.counter};
+        }
+        made.words.insert(made.words.end(), {"0", only_locks ? "1" : "0"});
+        return made;
     }
 
-    std::optional<engine::failure> read(const engine::answer& got) {
-        if (!got || got->is_error()) {
-            return got ? engine::failure::from_reply(got->text()) : got.error();
+    /// If side keys are refused, it is asked again without the counter, and then without any.
+    static bool does_with_fewer_keys(query& one) {
+        if (one.got || one.words[0] == "1" || !protocol::refuses_side_keys(one.got.error().reason)) {
+            return false;
         }
-        const auto& parts = got->elements();
-        if (parts.size() != 2 || !(parts[0].is_string() || parts[0].is_nil()) || !parts[1].is_integer()) {
-            return engine::failure{errc::protocol, "unexpected reply", engine::outlook::final};
-        }
-        auto& holder = answers_.emplace_back();
-        if (parts[0].is_string()) {
-            const std::chrono::milliseconds left{parts[1].as_integer()};
-            holder = {parts[0].text(), std::string{detail::owner_of(parts[0].text())},
-                      left >= left.zero() ? std::optional{left} : std::nullopt};
-        }
-        return std::nullopt;
+        const int kept = one.words[0] == "5" ? 4 : 1;
+        one.words.erase(one.words.begin() + 1 + kept, one.words.end() - 2);
+        one.words[0] = std::to_string(kept);
+        one.got = query{}.got;
+        return true;
     }
 
-    std::size_t votes_for(const answer* one) const {
-        const auto is_same = [one](const answer& other) {
-            return *one && other ? (*one)->token == other->token : !*one && !other;
+    static bool fits(const reply& got) noexcept {
+        const auto& parts = got.elements();
+        return parts.size() == 6 && parts[0].is_string() && parts[1].is_integer() &&
+               parts[4].elements().size() % 2 == 0;
+    }
+
+    /// The answer of most servers that have the key. Null if a majority says that it is free.
+    static std::expected<query*, engine::failure> vote(std::span<query> answers) {
+        const auto is_free = [](const query& one) { return one.got && one.got->is_nil(); };
+        const auto votes_for = [&](const query& one) {
+            return std::count_if(answers.begin(), answers.end(), [&](const query& other) {
+                return one.got && fits(*one.got) && other.got && fits(*other.got) &&
+                       one.got->elements()[0] == other.got->elements()[0];
+            });
         };
-        return one == nullptr ? 0 : static_cast<std::size_t>(std::count_if(answers_.begin(), answers_.end(), is_same));
-    }
-
-    const answer* favourite(bool may_be_free) const {
-        const answer* best = nullptr;
-        for (const answer& each : answers_) {
-            best = (each || may_be_free) && votes_for(&each) > votes_for(best) ? &each : best;
+        if (2 * std::count_if(answers.begin(), answers.end(), is_free) > std::ssize(answers)) {
+            return nullptr;
         }
-        return best;
+        query& best = *std::max_element(answers.begin(), answers.end(), [&](const query& left, const query& right) {
+            return votes_for(left) < votes_for(right);
+        });
+        if (votes_for(best) > 0) {
+            return &best;
+        }
+        const auto failed = std::find_if(answers.begin(), answers.end(), [](const query& one) { return !one.got; });
+        return std::unexpected{failed != answers.end() ? failed->got.error()
+                                                       : engine::failure{errc::protocol, "unexpected reply"}};
     }
 
-    static constexpr std::chrono::seconds patience{10};
+    static party party_of(const std::string& token, std::int64_t left) {
+        const auto label = detail::label_of(token);
+        return {token, std::string{label.owner}, label.since,
+                left >= 0 ? std::optional{std::chrono::milliseconds{left}} : std::nullopt};
+    }
 
-    engine::client& client_;
-    protocol::key_names key_;
-    detail::time_point deadline_ = lease_clock::now() + patience;
-    engine::waiters waiters_;
-    std::vector<answer> answers_;
-    std::size_t failures_ = 0;
-    engine::failure failure_{errc::unknown_outcome, "no reply in time"};
+    static finding read(engine::client& client, query& first) {
+        const auto& head = first.got->elements();
+        const party value = party_of(head[0].text(), head[1].as_integer());
+        lock_info info{.token = value.token,
+                       .owner = value.owner,
+                       .remaining = value.remaining,
+                       .key = first.key,
+                       .fence = static_cast<std::uint64_t>(head[2].as_integer())};
+        std::vector<query> page{std::move(first)};
+        for (std::int64_t skip = protocol::holder_page; page[0].got && fits(*page[0].got);
+             skip += protocol::holder_page) {
+            const auto& parts = page[0].got->elements();
+            const auto& sharers = parts[4].elements();
+            for (std::size_t i = 0; i < sharers.size(); i += 2) {
+                info.holders.push_back(party_of(sharers[i].text(), sharers[i + 1].as_integer()));
+            }
+            for (const auto& each : parts[5].elements()) {
+                info.waiters.push_back(party_of(each.text(), -1));
+            }
+            if (!parts[3].is_integer(1)) {
+                break;
+            }
+            page[0].words.end()[-2] = std::to_string(skip);
+            page[0].got = query{}.got;
+            inquiry::run(client, page, 0);
+        }
+        if (!page[0].got) {
+            return std::unexpected{page[0].got.error()};
+        }
+        if (value.token == protocol::shared_value) {
+            settle_sharers(info);
+        } else if (value.token != protocol::released_value) {
+            info.holders = {value};
+        }
+        return info;
+    }
+
+    /// They come by the ends of their leases. One that has been renewed between two pages comes twice.
+    static void settle_sharers(lock_info& info) {
+        auto& all = info.holders;
+        info.token = all.empty() ? std::string{protocol::released_value} : all.back().token;
+        info.owner = all.empty() ? std::string{} : all.back().owner;
+        std::sort(all.begin(), all.end(), [](const party& left, const party& right) {
+            return left.since != right.since ? left.since < right.since : left.token < right.token;
+        });
+        all.erase(std::unique(all.begin(), all.end(),
+                              [](const party& left, const party& right) { return left.token == right.token; }),
+                  all.end());
+    }
 };
 
 inline result<std::optional<lock_info>> inspect(const engine::home& home, std::string_view key) {
     if (const auto complaint = complaint_about_key(key); !complaint.empty()) {
         return fail(errc::invalid_argument, key, home.plan.address, complaint);
     }
-    auto got = std::make_shared<inspection>(home.here(), key)->run();
-    if (!got) {
-        auto why = fail(got.error().code, key, home.plan.address, got.error().reason);
-        why.error().thrown = got.error().thrown;
-        return why;
+    const std::string one{key};
+    auto found = std::move(inspection::of(home.here(), {&one, 1}, false).front());
+    if (!found) {
+        return fail(found.error(), key, home);
     }
-    return std::move(*got);
+    return std::move(*found);
 }
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -6,13 +6,14 @@
 #include "distlock/front/arguments.hpp"
 #include "distlock/lock_options.hpp"
 #include "distlock/protocol/key_names.hpp"
+#include "distlock/protocol/scripts.hpp"
 
 #include <chrono>
 #include <cstddef>
 #include <string_view>
 
 /// Checks of the user's input. Each returns what is wrong, or nothing.
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 inline constexpr std::size_t longest_key = 4096;
 inline constexpr std::chrono::milliseconds usual_ttl = std::chrono::seconds{30};
@@ -31,6 +32,11 @@ constexpr std::string_view complaint_about_key(std::string_view key) noexcept {
         return "a key ending in \":distlock.\" and a word is reserved for side keys of locks";
     }
     return {};
+}
+
+constexpr std::string_view complaint_about_token(std::string_view token) noexcept {
+    const bool is_no_holder = token.starts_with(protocol::released_value) || token == protocol::shared_value;
+    return token.empty() || token.size() > longest_key || is_no_holder ? "this is not a token" : "";
 }
 
 constexpr std::string_view complaint_about_extension(std::chrono::milliseconds ttl) noexcept {
@@ -111,4 +117,4 @@ inline std::string_view complaint_about(const recipe& kind, const lock_options& 
     return complaint_about(options);
 }
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

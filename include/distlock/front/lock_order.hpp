@@ -10,7 +10,7 @@
 #include <functional>
 #include <string_view>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// Lets std::lock and std::scoped_lock finish. It follows one thread's calls, and does no I/O.
 ///
@@ -82,4 +82,4 @@ private:
     bool has_unlocked_ = false; // since then
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

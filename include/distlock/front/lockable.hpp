@@ -14,7 +14,7 @@
 #include <system_error>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// What a caller wants, and how long it waits for it.
 struct wish {
@@ -170,4 +170,4 @@ struct inside {
     }
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

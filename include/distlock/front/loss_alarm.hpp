@@ -10,7 +10,7 @@
 #include <stop_token>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// Brings what happens to a held lease to its stop token and its observer. It is used under the loop's mutex, and
 /// leaves the user's code to other threads, or to the next call on the lock.
@@ -56,6 +56,13 @@ public:
 
     void hear(const settings& lock, const engine::claim& from, engine::news what, detail::time_point now,
               detail::workers* threads) {
+        if (what == engine::news::outage) {
+            return made(events_).post(
+                [observe = lock.observe, kind = lock.usual, reason = lock.reason_for_outage(from)] {
+                    observe->outage(kind->keys.front().lock, reason);
+                },
+                threads);
+        }
         is_lost_ = is_lost_ || what == engine::news::lost;
         auto source = what == engine::news::lost ? source_ : std::stop_source{std::nostopstate};
         if (source.stop_possible()) { // apart from the observer, who may be slow
@@ -91,4 +98,4 @@ private:
     bool is_lost_ = false;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -11,7 +11,7 @@
 #include <mutex>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// Runs the user's code, and ignores what it throws.
 template <class Callback>
@@ -74,4 +74,4 @@ private:
     bool is_scheduled_ = false;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -23,7 +23,7 @@
 #include <string_view>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// The blocking front: a lock object at work in one process. Its calls sleep until their claims are decided. All its
 /// data but the turnstile is under the loop's mutex.
@@ -66,9 +66,8 @@ public:
     }
 
     result<bool> adopt(const std::string& token) {
-        if (token.empty() || token.size() > longest_key || token.starts_with(protocol::released_value) ||
-            token == protocol::shared_value) {
-            return refuse(errc::invalid_argument, "this is not a token");
+        if (const auto complaint = complaint_about_token(token); !complaint.empty()) {
+            return refuse(errc::invalid_argument, complaint);
         }
         if (guard held = client_.events.enter();
             is_holding() && !is_owned() && lease()->token() == token && lease()->may_detach()) {
@@ -220,8 +219,8 @@ private:
     void hear(claim& from, engine::news what, time_point now) override {
         if (what == engine::news::changed) {
             waiters_.wake(client_.events);
-        } else if (&from ==
-                   lease().get()) { // until the thread that has waited for a grant wakes up, it is not the user's
+        } else if (&from == lease().get() || what == engine::news::outage) {
+            // Until the thread that has waited for a grant wakes up, the lease is not the user's.
             alarm_.hear(lock_, from, what, now, client_.events.has_thread() ? &client_.callbacks : nullptr);
         }
     }
@@ -239,8 +238,8 @@ private:
         }
         auto got = turnstile_.pass(wanted, lock_.key(), acquire, [this] { return facts().unanswered_since; });
         if (!got) {
-            const guard held = client_.events.enter();
-            last_error_ = got.error().text;
+            guard held = client_.events.enter();
+            return finish(held, std::move(got));
         }
         return got;
     }
@@ -375,6 +374,9 @@ private:
             last_error_ = got.error().text;
         }
         leave(held);
+        if (!got && got.error().is_news()) {
+            tell([&](observer& its) { its.failed(lock_.key(), got.error().code, got.error().text); });
+        }
         return got;
     }
 
@@ -389,4 +391,4 @@ private:
     std::string last_error_;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -21,7 +21,7 @@
 #include <string>
 #include <thread>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// Blocks until `wake`, or until a stop is requested.
 inline void sleep_until(detail::time_point wake, const std::stop_token& stop) {
@@ -117,4 +117,4 @@ private:
     bool has_suspected_ = false;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

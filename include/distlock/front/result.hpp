@@ -12,12 +12,15 @@
 #include <utility>
 
 /// Each operation is written once, and returns a `result`. Its two public forms throw, or set an error code.
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 struct error {
     std::error_code code;
     std::string text;            ///< names the key, the server and the reason
     std::exception_ptr thrown{}; ///< by the user's transport
+
+    /// False for what the program has brought about itself, and for a loss, of which an observer hears anyway.
+    bool is_news() const noexcept { return code != errc::cancelled && code != errc::not_held; }
 };
 
 template <class T>
@@ -54,4 +57,13 @@ T or_set(std::error_code& ec, result<T> got, T otherwise = {}) {
     return got ? std::move(*got) : std::move(otherwise);
 }
 
-} // namespace distlock::front
+/// The same for a call that has no object to keep the text.
+template <class T>
+T or_set(std::error_code& ec, std::string* why, result<T> got) {
+    if (!got && why != nullptr) {
+        *why = got.error().text;
+    }
+    return or_set(ec, std::move(got));
+}
+
+} // namespace distlock::inline v0_2::front

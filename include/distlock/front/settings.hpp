@@ -17,7 +17,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// A lock object's arguments, checked. They never change.
 struct settings {
@@ -52,7 +52,8 @@ struct settings {
                                                                     .replica_timeout = options.replica_timeout,
                                                                     .is_renewed = is_renewed,
                                                                     .is_watched = home->plan.has_thread,
-                                                                    .is_fenced = options.fenced});
+                                                                    .is_fenced = options.fenced,
+                                                                    .is_observed = observe != nullptr});
     }
 
     /// The terms for a reader, or for a lease that is renewed whatever the options say.
@@ -85,6 +86,10 @@ struct settings {
         return made;
     }
 
+    static std::string reason_for_outage(const engine::claim& of) {
+        return detail::redacted(engine::trouble(of.all()).reason, detail::secret_of(of.token()));
+    }
+
     /// A lock over a transport without a thread does all its work on its watchdog's, if it names one.
     std::shared_ptr<const engine::home> home;
     std::shared_ptr<const engine::terms> usual;
@@ -108,4 +113,4 @@ private:
     }
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -17,7 +17,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// Whether a wait has got the lock, or why it has failed.
 using decision = std::expected<bool, engine::failure>;
@@ -244,4 +244,4 @@ private:
     bool has_waited_ = false;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -17,7 +17,7 @@
 #include <stop_token>
 #include <string_view>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// Makes a lock object a mutex: one thread at a time acquires and holds it, and the others wait here.
 ///
@@ -143,4 +143,4 @@ private:
     detail::time_point outage_at_;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -13,7 +13,7 @@
 #include <string_view>
 #include <utility>
 
-namespace distlock::front {
+namespace distlock::inline v0_2::front {
 
 /// What process_lock and recursive_lock have in common: another lock, and a turnstile in front of it. `Own` is what
 /// belongs to the thread whose turn it is.
@@ -94,4 +94,4 @@ private:
     std::unique_ptr<state> state_;
 };
 
-} // namespace distlock::front
+} // namespace distlock::inline v0_2::front

@@ -12,7 +12,7 @@
 #include <string_view>
 #include <vector>
 
-namespace distlock::protocol {
+namespace distlock::inline v0_2::protocol {
 
 /// One EVAL that checks that a token holds its keys, and then runs the user's script. That sees only its own KEYS and
 /// ARGV, and its line numbers do not change.
@@ -83,4 +83,4 @@ end end
     std::vector<std::string_view> words_;
 };
 
-} // namespace distlock::protocol
+} // namespace distlock::inline v0_2::protocol

@@ -5,7 +5,7 @@
 #include <string_view>
 #include <utility>
 
-namespace distlock::protocol {
+namespace distlock::inline v0_2::protocol {
 
 constexpr bool has_hash_tag(std::string_view key) noexcept {
     const auto open = key.find('{');
@@ -62,4 +62,4 @@ private:
     }
 };
 
-} // namespace distlock::protocol
+} // namespace distlock::inline v0_2::protocol

@@ -9,7 +9,7 @@
 
 /// What the server does. Each script is one atomic step, and may run twice without harm. ARGV[1] is always the token,
 /// and key_names.hpp describes the keys. Times are in ms unless they are called us.
-namespace distlock::protocol {
+namespace distlock::inline v0_2::protocol {
 
 /// What the lock's key holds instead of a token.
 inline constexpr std::string_view shared_value = "distlock.shared";
@@ -248,19 +248,44 @@ return ours and 1 or value == shared and -2 or value and -1 or 0
 )"};
 inline constexpr script release{release_text.text(), "3e37a8574c0ee2d461b571f0e1dccd0f25c75bfc"};
 
-/// Changes nothing. KEYS: lock, and the sharers if there can be any. Returns {the holder's token or nil, its time left}.
-/// Of sharers, that is the one whose lease ends last. The token is cut, in case the key is another program's.
-inline constexpr lua holder_text{part::head, R"(
-if value == shared and KEYS[2] then
-  value = 'released'
-  for _, each in ipairs(call('zrange', KEYS[2], -2000, -1)) do
-    if each:sub(1, 9) ~= 'released.' then value = each end
-  end
+/// How many sharers, and how many waiters, `holder` looks at in one step. Their tokens fit into a reply of 64 KiB.
+inline constexpr std::int64_t holder_page = 75;
+
+/// Changes nothing. KEYS: as for `ask`, or the first four, or the first. ARGV: how many sharers and waiters to skip; 1
+/// to answer nil unless the value is certainly a lock's. Returns nil if the key is free, otherwise {its value, its time
+/// left, the counter, 1 if there is another page, {sharer, its time left, ...}, {waiter, ...}}.
+inline constexpr lua holder_text{R"(
+local call, lock, skip, only_locks = redis.call, KEYS[1], tonumber(ARGV[1]), ARGV[2] == '1'
+local left = call('pttl', lock)
+if only_locks and (left < 0 or call('strlen', lock) > 512) then return false end
+local value = call('get', lock)
+local is_shared = value == 'distlock.shared'
+if not value or only_locks and not (is_shared or value == 'released' or value:find('^' .. ('%x'):rep(32) .. '|')) then
+  return false
 end
-return {value and value:sub(1, 512), call('pttl', lock)}
+local sharers, waiters, has_more = {}, {}, false
+if KEYS[2] then
+  local time = call('time')
+  local now = time[1] * 1000 + math.floor(time[2] / 1000)
+  local some = is_shared and call('zrange', KEYS[2], skip, skip + 74, 'withscores') or {}
+  for i = 1, #some, 2 do
+    if some[i + 1] - now >= 0 and some[i]:sub(1, 9) ~= 'released.' then
+      table.insert(sharers, some[i])
+      table.insert(sharers, some[i + 1] - now)
+    end
+  end
+  local line = call('zrange', KEYS[3], skip, skip + 74)
+  for _, who in ipairs(line) do
+    local ends = (call('hget', KEYS[4], who) or ''):match('^%d+')
+    if ends and tonumber(ends) > now then table.insert(waiters, who) end
+  end
+  has_more = #some == 150 or #line == 75
+end
+local fence = KEYS[5] and tonumber(call('get', KEYS[5])) or 0
+return {value:sub(1, 512), left, fence, has_more and 1 or 0, sharers, waiters}
 )"};
-inline constexpr script holder{holder_text.text(), "8637e62da9828b64ecdb84be626870b33292cb9f"};
+inline constexpr script holder{holder_text.text(), "4130bdfa5579c669c53060c6b7608ac8dcbe1949"};
 
 inline constexpr std::array all_scripts{&take, &ask, &renew, &raise, &drop, &release, &holder};
 
-} // namespace distlock::protocol
+} // namespace distlock::inline v0_2::protocol

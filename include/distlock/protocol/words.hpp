@@ -10,7 +10,7 @@
 #include <span>
 #include <string_view>
 
-namespace distlock::protocol {
+namespace distlock::inline v0_2::protocol {
 
 /// The words of one of our commands, put together without an allocation. Texts are not copied.
 class words {
@@ -62,4 +62,4 @@ private:
     char* free_ = digits_.data();
 };
 
-} // namespace distlock::protocol
+} // namespace distlock::inline v0_2::protocol

@@ -29,7 +29,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// The link over a blocking_transport. Its commands run one after the other, outside the mutex: on a thread of the
 /// link's own, or in flush() on the caller's thread if the loop has none.
@@ -304,4 +304,4 @@ blocking_blueprint(std::function<std::shared_ptr<blocking_transport>()> transpor
     return {.links = {std::move(make)}, .address = address, .has_thread = has_thread};
 }
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -13,7 +13,7 @@
 #include <system_error>
 #include <utility>
 
-namespace distlock {
+namespace distlock::inline v0_2 {
 
 /// For connections over a client that the program already has.
 struct adapter_options {
@@ -21,9 +21,9 @@ struct adapter_options {
     bool allow_eviction = false;
 };
 
-} // namespace distlock
+} // namespace distlock::inline v0_2
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// Something with a blocking execute(), as in the concept `connection`. One thread uses it at a time.
 class blocking_transport {
@@ -103,4 +103,4 @@ engine::blueprint blueprint_over(Conn& conn, bool has_thread) {
     return blueprint_over(std::shared_ptr<Conn>{std::shared_ptr<void>{}, std::addressof(conn)}, has_thread);
 }
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

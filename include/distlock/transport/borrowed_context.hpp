@@ -27,7 +27,7 @@
 #include <poll.h>
 #include <sys/socket.h>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// Commands over the socket of the program's redisContext. They do not go through hiredis' own calls, which raise
 /// SIGPIPE, and whose time-out begins anew at each signal.
@@ -190,4 +190,4 @@ private:
     std::string reason_;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

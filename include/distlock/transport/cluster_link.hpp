@@ -18,7 +18,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// The link to a cluster. It sends each command to the master of its key's slot, and follows MOVED and ASK.
 class cluster_link final : public engine::link, engine::link::listener, cluster_watch::owner {
@@ -271,4 +271,4 @@ private:
     time_point changed_at_; // when a slot last got another master
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

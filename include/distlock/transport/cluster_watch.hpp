@@ -15,7 +15,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// A node of a cluster, by its address. Its sockets are opened when they are first needed.
 struct cluster_node {
@@ -209,4 +209,4 @@ private:
     bool is_searching_ = false;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -22,7 +22,7 @@
 #include <netdb.h>
 #include <sys/un.h>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// Where the sockets of one link connect to, and as whom. What may block runs on other threads: looking up the host's
 /// name, and hiredis_options::credentials.
@@ -157,4 +157,4 @@ private:
     detail::workers logins_{1};
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -15,7 +15,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// The default for the maximum size of a reply, in octets.
 inline constexpr std::size_t usual_largest_reply = std::size_t{64} * 1024;
@@ -170,4 +170,4 @@ private:
     std::string_view failure_;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -13,7 +13,7 @@
 #include <string_view>
 #include <utility>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// A socket that subscribes to a channel of its own, on which the server calls our waiters.
 class inbox final : session::owner {
@@ -86,4 +86,4 @@ private:
     bool is_open_ = false;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

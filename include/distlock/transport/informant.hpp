@@ -11,7 +11,7 @@
 #include <string_view>
 #include <utility>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// How often a link asks where the masters are while that is urgent.
 inline constexpr milliseconds urgent_pace{250};
@@ -83,4 +83,4 @@ private:
     reply epoch_reply_;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -21,7 +21,7 @@
 #include <system_error>
 #include <utility>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 struct openssl_deleter {
     void operator()(SSL_CTX* it) const noexcept { SSL_CTX_free(it); }
@@ -200,4 +200,4 @@ private:
     std::string server_name_;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -18,7 +18,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// The commands and replies of one socket. A reply belongs to the oldest command that has none yet.
 class pipeline {
@@ -28,7 +28,8 @@ public:
         std::uint64_t begin; ///< in the stream's output
         std::uint64_t end;
         milliseconds extra_time;
-        bool is_own; ///< the link's, so the user's limit for replies does not apply
+        std::size_t largest_reply;
+        bool is_own; ///< the link's
     };
 
     pipeline(stream& over, std::size_t largest_reply)
@@ -42,7 +43,8 @@ public:
         } else {
             append_command(stream_.output(), head_for(*what.script), what.words);
         }
-        open_.push_back({std::move(then), begin, stream_.queued(), what.replica_timeout, is_own});
+        const auto largest = std::max(is_own ? usual_largest_reply : largest_reply_, what.largest_reply);
+        open_.push_back({std::move(then), begin, stream_.queued(), what.replica_timeout, largest, is_own});
     }
 
     bool empty() const noexcept { return open_.empty(); }
@@ -54,7 +56,7 @@ public:
 
     /// The next reply, if it is whole; or what is wrong with it.
     std::expected<std::optional<reply>, std::string_view> next_reply() {
-        auto next = reader_.next(open_.empty() || oldest().is_own ? usual_largest_reply : largest_reply_);
+        auto next = reader_.next(open_.empty() ? usual_largest_reply : oldest().largest_reply);
         if (reader_.failed()) {
             return std::unexpected{reader_.failure()};
         }
@@ -114,4 +116,4 @@ private:
     bool is_subscribed_ = false;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

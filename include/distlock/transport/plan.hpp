@@ -10,7 +10,7 @@
 #include <vector>
 
 /// What connections are made of. No I/O. All throw errc::invalid_argument for URLs and options that cannot work.
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// For a URL of any kind: one server, sentinels or a cluster.
 engine::blueprint plan_for(std::string_view any_url, hiredis_options options);
@@ -22,4 +22,4 @@ engine::blueprint plan_for_sentinels(const std::vector<std::string>& urls, std::
 engine::blueprint plan_for_cluster(const std::vector<std::string>& urls, hiredis_options options);
 /// @}
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

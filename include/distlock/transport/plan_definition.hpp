@@ -19,7 +19,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 inline void refuse_if(bool is_wrong, const char* why) {
     if (is_wrong) {
@@ -144,4 +144,4 @@ DISTLOCK_DEFINITION engine::blueprint plan_for_cluster(const std::vector<std::st
     return cluster_plan(std::move(seeds), std::move(options));
 }
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

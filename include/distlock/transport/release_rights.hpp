@@ -9,7 +9,7 @@
 #include <string>
 #include <string_view>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// Whether our user may release a lock. One who may only SET would take locks that stay for their whole ttl.
 class release_rights {
@@ -44,4 +44,4 @@ private:
     bool is_settled_ = false;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// A socket for commands that replicas have to confirm. WAIT only speaks for the writes of its own connection, and
 /// holds up all that follows there. The commands that come while one is under way share the next.
@@ -88,4 +88,4 @@ private:
     std::vector<engine::answer> answers_;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

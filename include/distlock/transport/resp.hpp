@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// Appends the line that stands before a command ('*') or a word ('$').
 inline void append_header(std::string& out, char mark, std::size_t count) {
@@ -32,4 +32,4 @@ inline void append_command(std::string& out, std::span<const std::string_view> h
     }
 }
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -14,7 +14,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// The link to the master that sentinels name. A master that has been replaced goes on granting for seconds, so its
 /// answers are only passed on while the sentinels' word is fresh. Commands do not wait for that, only answers do.
@@ -157,4 +157,4 @@ private:
     bool is_in_trouble_ = false;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -15,7 +15,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// Asks all sentinels for the master, in rounds, while a link is in use and for a while after that.
 /// (https://redis.io/docs/latest/develop/reference/sentinel-clients/)
@@ -193,4 +193,4 @@ private:
     bool has_word_ = false;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -10,7 +10,7 @@
 #include <string>
 #include <string_view>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// What we want to know of INFO. All of it may be missing.
 struct server_info {
@@ -75,4 +75,4 @@ if from then lines = lines .. info:match('^\n[^\r]*', from) end
 end
 return lines)";
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

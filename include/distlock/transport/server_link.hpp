@@ -19,7 +19,7 @@
 #include <string_view>
 #include <utility>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// The link to one server: a socket for the commands of all threads, one for calls, and one for commands that wait for
 /// replicas. Each is opened when it is first needed. It has to live until its loop has been stopped.
@@ -183,4 +183,4 @@ private:
     bool asks_about_rights_ = false;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -16,7 +16,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// Decides from what a link has seen whether its server may get attempts. It must not if it may just have forgotten
 /// locks whose owners have to come back first, or if it is evicting keys. No I/O, and no clock.
@@ -161,4 +161,4 @@ private:
     bool can_evict_ = false;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -14,7 +14,7 @@
 
 /// Which slot a key has, and what the nodes of a cluster say about the slots' masters.
 /// (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/)
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 inline constexpr std::uint16_t slot_count = 16384;
 
@@ -92,4 +92,4 @@ inline std::uint64_t highest_epoch_in(std::string_view nodes) {
     return highest;
 }
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -13,7 +13,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// The octets of a sockaddr.
 using socket_address = std::string;
@@ -69,4 +69,4 @@ inline void discard_on_close(int socket) noexcept {
     ::setsockopt(socket, SOL_SOCKET, SO_LINGER, &not_at_all, sizeof not_at_all);
 }
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -3,7 +3,7 @@
 
 #include <string_view>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// Returns the text up to the first `separator`, and removes both from `rest`.
 constexpr std::string_view split_off(std::string_view& rest, char separator) noexcept {
@@ -12,4 +12,4 @@ constexpr std::string_view split_off(std::string_view& rest, char separator) noe
     return first;
 }
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// A command that cannot be sent yet, with a copy of its words.
 class stored_command {
@@ -40,4 +40,4 @@ private:
     std::vector<std::string_view> words_;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

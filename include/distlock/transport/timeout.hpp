@@ -8,7 +8,7 @@
 #include <chrono>
 #include <system_error>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 using detail::duration;
 using detail::milliseconds;
@@ -33,4 +33,4 @@ private:
     int factor_ = 1;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

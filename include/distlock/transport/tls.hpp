@@ -8,7 +8,7 @@
 #include <string>
 #include <string_view>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 /// The client's side of one TLS connection. It only reads and writes memory.
 class tls_filter {
@@ -47,4 +47,4 @@ struct tls_files {
 /// Set before main() by <distlock/openssl.hpp>, so that only the programs that include it need OpenSSL.
 inline constinit std::shared_ptr<const tls_provider> (*tls_from_files)(const tls_files&) = nullptr;
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport

@@ -13,7 +13,7 @@
 #include <string_view>
 #include <vector>
 
-namespace distlock::transport {
+namespace distlock::inline v0_2::transport {
 
 enum class topology : std::uint8_t { one_server, sentinels, cluster };
 
@@ -192,4 +192,4 @@ private:
     credentials sentinel_login_;
 };
 
-} // namespace distlock::transport
+} // namespace distlock::inline v0_2::transport
