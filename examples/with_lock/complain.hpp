@@ -2,6 +2,7 @@
 #pragma once
 
 #include "options.hpp"
+#include "text.hpp"
 
 #include <iostream>
 #include <string>
@@ -13,7 +14,7 @@ inline void complain(const std::string& what) { std::cerr << "with_lock: " + wha
 
 /// The same about the lock.
 inline void complain(const options& about, const std::string& what) {
-    complain("lock \"" + about.key + "\" at " + about.address + ": " + what);
+    complain("lock \"" + escaped(about.key) + "\" at " + about.address + ": " + what);
 }
 
 } // namespace with_lock

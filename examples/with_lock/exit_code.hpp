@@ -10,7 +10,13 @@ inline constexpr int cannot_run = 126;
 inline constexpr int not_found = 127;
 inline constexpr int signalled = 128; ///< plus the signal's number
 
-inline constexpr int held = 0; ///< for --inspect
-inline constexpr int free = 1; ///< for --inspect
+/// For --inspect, --list and --force-release.
+/// @{
+inline constexpr int held = 0;
+inline constexpr int freed = 0;
+inline constexpr int free = 1;
+inline constexpr int changed_hands = 2;
+inline constexpr int not_forced = 3; ///< it needs --token, or only a min_hold keeps the lock
+/// @}
 
 } // namespace with_lock::exit_code

@@ -3,6 +3,7 @@
 
 #include "complain.hpp"
 #include "exit_code.hpp"
+#include "outage_report.hpp"
 #include "server.hpp"
 #include "signal_relay.hpp"
 #include "supervisor.hpp"
@@ -17,7 +18,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <chrono>
 #include <csignal>
 #include <cstdlib>
@@ -35,13 +35,6 @@ using distlock::errc, distlock::hiredis_connection, distlock::lease_clock, distl
 
 /// How long one call, and the release, go on without an answer.
 constexpr auto patience = 10s;
-
-/// The owner label, which --inspect shows.
-std::string host_and_process() {
-    std::array<char, 200> host{};
-    gethostname(host.data(), host.size() - 1);
-    return std::string{host.data()} + ':' + std::to_string(getpid());
-}
 
 /// Takes the reader's side of a read_write_lock.
 struct reader : distlock::read_write_lock<hiredis_connection> {
@@ -142,13 +135,14 @@ void leave_the_line(const hiredis_connection& redis, const options& chosen, cons
 
 /// Calls `use` with a lock of the chosen kind.
 template <class Use>
-auto with_lock_of_kind(hiredis_connection& redis, const options& chosen, std::chrono::milliseconds min_hold, Use use) {
+auto with_lock_of_kind(hiredis_connection& redis, const options& chosen, std::chrono::milliseconds min_hold,
+                       distlock::observer* observe, Use use) {
     const distlock::lock_options wanted{.ttl = chosen.ttl,
                                         .fenced = chosen.permits == 0,
-                                        .owner = host_and_process(),
                                         .min_hold = min_hold,
                                         .watchdog = redis.watchdog(),
-                                        .give_up_after = patience};
+                                        .give_up_after = patience,
+                                        .observe = observe};
     return chosen.shared        ? use(reader{redis, chosen.key, wanted})
            : chosen.permits > 0 ? use(distlock::semaphore{redis, chosen.key, chosen.permits, wanted})
                                 : use(distlock::redis_lock{redis, chosen.key, wanted});
@@ -157,7 +151,7 @@ auto with_lock_of_kind(hiredis_connection& redis, const options& chosen, std::ch
 /// Releases a lease through a new lock object. `min_hold` counts from now.
 void release_token(hiredis_connection& redis, const options& chosen, const std::string& token,
                    std::chrono::milliseconds min_hold) {
-    with_lock_of_kind(redis, chosen, min_hold, [&](auto lock) {
+    with_lock_of_kind(redis, chosen, min_hold, nullptr, [&](auto lock) {
         if (std::error_code ec; lock.adopt(token, ec)) {
             release(lock, redis);
         } else if (ec) {
@@ -179,7 +173,7 @@ void release_unused(Lock& lock, hiredis_connection& redis, const options& chosen
 /// Runs the command under a lock that is ours.
 template <class Lock>
 int run_command(Lock& lock, hiredis_connection& redis, const options& chosen, supervisor& command,
-                const std::stop_token& stop) {
+                outage_report& outages, const std::stop_token& stop) {
     // A lease counts from before it was asked for. After a stall, too little may be left for the command to start.
     if (std::error_code ignored; lock.remaining() < chosen.ttl / 2) {
         lock.extend(ignored);
@@ -197,12 +191,14 @@ int run_command(Lock& lock, hiredis_connection& redis, const options& chosen, su
     screen.remember();
     message news;
     lock.token().copy(news.token.data(), news.token.size() - 1);
+    outages.command_runs = true;
     do {
         news.valid_until = lock.valid_until();
         news.lost = lock.lost();
         news.fence = chosen.permits == 0 ? lock.fence() : 0;
         command.tell(news);
     } while (!command.ends_within(pause()));
+    outages.command_runs = false;
     const auto last = command.read_last_word();
     if (last == last_word::gave_up) {
         release(lock, redis); // first, because the supervisor may not end for as long as stderr blocks
@@ -243,7 +239,7 @@ int run_command(Lock& lock, hiredis_connection& redis, const options& chosen, su
 }
 
 template <class Lock>
-int run_with(Lock& lock, hiredis_connection& redis, const options& chosen, supervisor& command,
+int run_with(Lock& lock, hiredis_connection& redis, const options& chosen, supervisor& command, outage_report& outages,
              const signal_relay& signals) {
     const auto stop = signals.stop_token();
     bool is_ours = false;
@@ -254,7 +250,7 @@ int run_with(Lock& lock, hiredis_connection& redis, const options& chosen, super
         trouble = error.what();
     }
     if (is_ours) {
-        return run_command(lock, redis, chosen, command, stop);
+        return run_command(lock, redis, chosen, command, outages, stop);
     }
     std::signal(SIGTSTP, SIG_IGN); // a suspension could leave the lock taken
     std::signal(SIGTTOU, SIG_IGN); // with "stty tostop", a message from the background brings it
@@ -282,8 +278,9 @@ int hold(options chosen) {
     };
     supervisor command{chosen, release_orphan}; // before there are threads
     const signal_relay signals{command};
-    return with_lock_of_kind(redis, chosen, chosen.min_hold,
-                             [&](auto lock) { return run_with(lock, redis, chosen, command, signals); });
+    outage_report outages{chosen};
+    return with_lock_of_kind(redis, chosen, chosen.min_hold, &outages,
+                             [&](auto lock) { return run_with(lock, redis, chosen, command, outages, signals); });
 }
 
 } // namespace with_lock

@@ -2,45 +2,28 @@
 #include "inspect.hpp"
 
 #include "exit_code.hpp"
+#include "json.hpp"
+#include "report.hpp"
 #include "server.hpp"
 
 #include <distlock/inspect.hpp>
 
-#include <algorithm>
-#include <chrono>
 #include <iostream>
-#include <string>
 
 namespace with_lock {
-namespace {
-
-/// Other programs choose their labels: nothing in one may reach the terminal as a command.
-std::string harmless(std::string label) {
-    std::ranges::replace_if(label, [](unsigned char c) { return c < 0x20 || c >= 0x7f; }, '?');
-    return label;
-}
-
-} // namespace
 
 int inspect(const options& chosen) {
     auto redis = connection_for(chosen);
-    const auto holder = distlock::inspect(redis, chosen.key);
-    if (!holder) {
-        std::cout << "free\n";
-        return exit_code::free;
-    }
-    const bool is_over = holder->token == "released"; // and min_hold keeps it from others
-    std::cout << (is_over                 ? "released"
-                  : holder->owner.empty() ? "held by an owner without a name"
-                                          : "held by " + harmless(holder->owner));
-    if (holder->remaining) {
-        const auto seconds = std::chrono::ceil<std::chrono::seconds>(*holder->remaining);
-        std::cout << (is_over ? ", but kept by --min-hold for " : ", for ") << seconds.count()
-                  << (is_over ? " s more\n" : " s more unless renewed\n");
-    } else {
-        std::cout << ", without an end\n";
-    }
-    return exit_code::held;
+    const auto lock = distlock::inspect(redis, chosen.key);
+    std::cout << (chosen.json ? json::of(chosen.key, lock) + '\n' : report::of(lock));
+    return lock ? exit_code::held : exit_code::free;
+}
+
+int list(const options& chosen) {
+    auto redis = connection_for(chosen);
+    const auto locks = distlock::list_locks(redis, chosen.key);
+    std::cout << (chosen.json ? json::of(locks) + '\n' : report::of(locks));
+    return locks.empty() ? exit_code::free : exit_code::held;
 }
 
 } // namespace with_lock

@@ -5,7 +5,10 @@
 
 namespace with_lock {
 
-/// Prints who holds the lock. Returns the exit code.
+/// Prints who holds the lock, and who waits for it. Returns the exit code.
 int inspect(const options& chosen);
+
+/// Prints the locks whose keys match `chosen.key`. Returns the exit code.
+int list(const options& chosen);
 
 } // namespace with_lock

@@ -3,6 +3,7 @@
 // flock(1) for machines that share a Redis server: with_lock KEY -- COMMAND...
 #include "complain.hpp"
 #include "exit_code.hpp"
+#include "force_release.hpp"
 #include "hold.hpp"
 #include "inspect.hpp"
 #include "options.hpp"
@@ -20,7 +21,11 @@ int run(int argc, char** argv) {
         return line.exit_code;
     }
     try {
-        return line.chosen->inspect ? with_lock::inspect(*line.chosen) : with_lock::hold(*line.chosen);
+        const auto& chosen = *line.chosen;
+        return chosen.inspect         ? with_lock::inspect(chosen)
+               : chosen.list          ? with_lock::list(chosen)
+               : chosen.force_release ? with_lock::force_release(chosen)
+                                      : with_lock::hold(chosen);
     } catch (const std::exception& trouble) {
         with_lock::complain(trouble.what());
         return with_lock::exit_code::trouble;
@@ -31,7 +36,7 @@ int run(int argc, char** argv) {
 
 int main(int argc, char** argv) {
     const int code = run(argc, argv);
-    if (!std::cout.flush()) { // only --inspect and --help write there
+    if (!std::cout.flush()) { // with a command, we write nothing there
         with_lock::complain("cannot write to the standard output");
         return with_lock::exit_code::trouble;
     }

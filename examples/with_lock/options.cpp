@@ -21,7 +21,9 @@ using namespace std::chrono_literals;
 class usage : public CLI::Formatter {
     std::string make_usage(const CLI::App*, std::string) const override {
         return "Usage: with_lock [OPTION]... KEY -- COMMAND [ARGUMENT]...\n"
-               "       with_lock [--url URL] --inspect KEY\n";
+               "       with_lock [--url URL] [--json] --list PATTERN\n"
+               "       with_lock [--url URL] [--json] --inspect KEY\n"
+               "       with_lock [--url URL] [--json] --force-release KEY [--token TOKEN]\n";
     }
 };
 
@@ -55,7 +57,7 @@ If the server is away when with_lock ends, it tries for 10 s to release the lock
 gets, and then warns. If it has not got the lock yet, a second Ctrl-C ends that.
 
 Exit status: the command's own, or
-  1      another owner has kept the lock (-E changes it); with --inspect: the lock is free
+  1      another owner has kept the lock (-E changes it)
   124    the lock was lost, so the command was ended or not run
   125    with_lock itself failed: bad usage, no answer from the server, ...
   126    the command cannot be run
@@ -63,10 +65,27 @@ Exit status: the command's own, or
   128+n  the command was ended by signal n
 If only the release shows that the lock was lost, with_lock warns, and the status is the command's own.
 
+Exit status of --list, --inspect and --force-release:
+  0      a lock is taken; with --force-release: its holder was freed
+  1      the lock is free, or none matches
+  2      nothing was freed, because the lock has changed hands
+  3      nothing was freed, because that needs --token, or only --min-hold keeps the lock
+  125    with_lock itself failed
+
+They show a time since the holder or waiter asked for the lock, by its own clock. In keys and labels,
+what cannot be printed is shown as \u{1b}, and invalid UTF-8 as \x{ff} (in JSON: U+FFFD).
+
+With --json, a lock is an object with key, state (held, released or free), lease_ms, fence, holders
+and waiters. Each of those has owner, token, since (Unix time) and lease_ms. A number that does not
+apply is null. --list prints an array of locks. --force-release prints the lock as it was, with an
+outcome: freed, free, changed or refused.
+
 Examples:
   with_lock --wait 0 -E 0 --min-hold 20s nightly-report -- /usr/local/bin/report
   with_lock --wait 10min deploy -- ./deploy.sh production
-  with_lock --permits 4 gpu -- ./train.sh)";
+  with_lock --permits 4 gpu -- ./train.sh
+  with_lock --list 'orders:*'
+  with_lock --force-release orders:42)";
 
 /// CLI11 would read 010 as an octal number.
 std::string without_leading_zeros(std::string number) {
@@ -146,7 +165,23 @@ command_line parse(int argc, char** argv) {
         ->check(CLI::Range(std::int64_t{1}, std::int64_t{1'000'000'000}).description(""))
         ->type_name("N")
         ->excludes(shared);
-    app.add_flag("--inspect", chosen.inspect, "Run nothing, say who holds the lock. Of several holders it\nnames one");
+    auto* const lists = app.add_flag(
+        "--list", chosen.list,
+        "Run nothing, show the locks that are taken and whose keys\nmatch KEY, a pattern such as 'orders:*'");
+    auto* const inspects =
+        app.add_flag("--inspect", chosen.inspect,
+                     "Run nothing, show all holders and waiters of the lock,\nand its fencing number")
+            ->excludes(lists);
+    auto* const forces = app.add_flag("--force-release", chosen.force_release,
+                                      "Show the same, and free the holder that is shown, never a\nlater one. It may go "
+                                      "on working: end it first if you can")
+                             ->excludes(lists, inspects);
+    auto* const token = app.add_option("--token", chosen.token,
+                                       "Free only this holder, as --inspect has shown it. Needed\nfor one of several, "
+                                       "and for a key that never expires or\nhas no label of distlock")
+                            ->needs(forces)
+                            ->type_name("TOKEN");
+    app.add_flag("--json", chosen.json, "Print JSON for --list, --inspect and --force-release");
     try {
         app.parse(static_cast<int>(dashes - argv), argv);
     } catch (const CLI::Success& help) {
@@ -176,8 +211,16 @@ command_line parse(int argc, char** argv) {
             "--tls-ca (DISTLOCK_TLS_CA) is empty: name a file, or leave it out to trust the system's authorities");
     }
     chosen.command.assign(dashes == end ? end : dashes + 1, end);
-    if (chosen.inspect != chosen.command.empty()) {
-        return refuse(chosen.inspect ? "--inspect runs no command" : "no command: it comes last, after KEY and --");
+    if (token->count() > 0 && chosen.token.empty()) { // an unset variable must not free whoever holds the lock
+        return refuse("--token is empty");
+    }
+    const bool runs_nothing = chosen.list || chosen.inspect || chosen.force_release;
+    if (runs_nothing != chosen.command.empty()) {
+        return refuse(runs_nothing ? "--list, --inspect and --force-release run no command"
+                                   : "no command: it comes last, after KEY and --");
+    }
+    if (chosen.json && !runs_nothing) {
+        return refuse("--json needs --list, --inspect or --force-release");
     }
     return {std::move(chosen), 0};
 }

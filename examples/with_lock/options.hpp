@@ -11,6 +11,7 @@ namespace with_lock {
 
 /// What the command line says.
 struct options {
+    /// With `list`, a pattern.
     std::string key;
     /// The program and its arguments.
     std::vector<std::string> command;
@@ -35,8 +36,16 @@ struct options {
     bool shared = false;
     /// How many commands run at once; 0: one, as usual.
     std::int64_t permits = 0;
-    /// Only say who holds the lock.
+    /// What to do instead of running a command: one at most.
+    /// @{
     bool inspect = false;
+    bool list = false;
+    bool force_release = false;
+    /// @}
+    /// Their output is for scripts.
+    bool json = false;
+    /// The holder to free; empty: the only one.
+    std::string token;
 };
 
 /// The options, or else the exit code: 0 after --help, 125 after a message about bad usage.

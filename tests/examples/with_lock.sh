@@ -91,6 +91,65 @@ open_terminal() {
     exec 9>"$folder/keys"
 }
 
+# json <expression of Python>: it is true of `it`, the JSON in $folder/out.
+json() {
+    python3 -c 'import json, sys
+it = json.load(open(sys.argv[1], encoding="utf-8"))
+sys.exit(not eval("(" + sys.argv[2] + ")"))' "$folder/out" "$1" || fail "not $1: $out"
+}
+# plant <key> <number> <label> <age in seconds>: a lease of ten minutes, as another program would have left it.
+plant() { cli set "$1" "$(printf '%032d|%s@%d' "$2" "$3" $((EPOCHSECONDS - $4)))" px 600000 >"$folder/set"; }
+# take <key> [<option>...]: with_lock holds it in the background, as $pid.
+take() {
+    rm -f "$folder/begun"
+    "$with_lock" "${@:2}" "$1" -- "${sleeper[@]/%sleep 30/sleep 200}" 2>>"$folder/holders" &
+    pid=$!
+    eventually there begun
+}
+# operate <key>...: what an operator does about stuck locks at $DISTLOCK_URL. The keys begin with "orders:", and are sorted.
+operate() {
+    local key i holders=() waiters=() time='[0-9]+(s|min)' date='[0-9-]{10}T[0-9:]{8}Z' wanted
+    for key; do
+        take "$key"
+        holders+=("$pid")
+    done
+    has_waiters() { [[ $("$with_lock" --inspect "$1") == *"waiter $2 "* ]]; }
+    for i in 1 2; do
+        "$with_lock" "$1" -- sh -c "echo $i >>'$folder/order'" &
+        waiters+=($!)
+        eventually has_waiters "$1" "$i"
+    done
+
+    run "$with_lock" --list 'orders:*'
+    expect "exit code and rows of --list ($out$err)" "$code $(wc -l <<<"$out")" "0 $(($# + 1))"
+    wanted="^KEY +HELD BY +FOR +LEASE +WAITING.[^ ]+ +$HOSTNAME:${holders[0]} +$time +$time +2, the first for $time"
+    [[ $out =~ $wanted ]] || fail "--list: $out"
+    run "$with_lock" --list 'orders:*' --json
+    json "' '.join(each['key'] for each in it) == '$*' and len(it[0]['waiters']) == 2"
+
+    run "$with_lock" --inspect "$1"
+    wanted="^held by $HOSTNAME:${holders[0]}, .*holder +$HOSTNAME:${holders[0]} +$date +$time +$time +[0-9a-f]{32}"
+    wanted+=".waiter 1 +$HOSTNAME:${waiters[0]} +$date +$time.waiter 2 +$HOSTNAME:${waiters[1]} +$date +$time"
+    [[ $code == 0 && $out =~ $wanted.fencing\ number\ [0-9]+$ ]] || fail "--inspect: $code $out$err"
+    wanted=${out##* }
+    run "$with_lock" --inspect "$1" --json
+    json "it['state'] == 'held' and it['fence'] == $wanted and 0 < it['holders'][0]['lease_ms'] <= 30000 and
+          0 <= $EPOCHSECONDS - it['holders'][0]['since'] < 300 and
+          [each['owner'] for each in it['waiters']] == ['$HOSTNAME:${waiters[0]}', '$HOSTNAME:${waiters[1]}']"
+
+    i=0
+    for key; do
+        pid=${holders[i++]}
+        run "$with_lock" --force-release "$key"
+        [[ "$code $out" == "0 held by $HOSTNAME:$pid,"*"freed from $HOSTNAME:$pid,"* ]] || fail "freeing: $code $out$err"
+        ends 'a command whose lock was freed' 124
+    done
+    wait "${waiters[@]}"
+    expect 'the waiters' "$(<"$folder/order")" $'1\n2'
+    run "$with_lock" --list 'orders:*' --json
+    expect 'exit code and list at the end' "$code $out" '1 []'
+}
+
 case $2 in
 exclusion)
     start_server
@@ -233,21 +292,151 @@ inspect)
     expect 'a full disk' "$code $err" '125 with_lock: cannot write to the standard output'
     run "$with_lock" job -- "$with_lock" --inspect job
     expect 'exit code' "$code" 0
-    [[ $out =~ ^held\ by\ $HOSTNAME:[0-9]+,\ for\ [23][0-9]\ s\ more\ unless\ renewed$ ]] || fail "inspect: $out"
+    [[ $out =~ ^held\ by\ $HOSTNAME:[0-9]+,\ for\ [0-9]+s\ more\ unless\ renewed ]] || fail "inspect: $out"
     run "$with_lock" --min-hold 30s often -- true
     run "$with_lock" --inspect often
-    [[ $out =~ ^released,\ but\ kept\ by\ --min-hold\ for\ [23][0-9]\ s\ more$ ]] || fail "inspect after the job: $out"
+    [[ $out =~ ^released,\ but\ kept\ by\ --min-hold\ for\ [0-9]+s\ more ]] || fail "inspect after the job: $out"
     cli set job "$(printf 'secret')" >"$folder/set"
     run "$with_lock" --inspect job
-    expect 'a lock that is not ours' "$code $out" '0 held by an owner without a name, without an end'
+    expect 'a lock that is not ours' "$code ${out%%$'\n'*}" '0 held by an owner without a name, without an end'
     cli set job "$(printf '%032d|\033[2Jx' 0)" >"$folder/set"
     run "$with_lock" --inspect job
-    expect_part 'a label with commands for the terminal' "$out" 'held by ?[2Jx,'
+    expect_part 'a label with commands for the terminal' "$out" 'held by \u{1b}[2Jx,'
     cli del job >"$folder/del"
     cli lpush job 1 >"$folder/push"
     run "$with_lock" --inspect job
     expect 'exit code for a list' "$code" 125
     expect_part 'message about a list' "$err" WRONGTYPE
+    ;;
+operating)
+    start_server
+    cli set orders:data 'no lock' px 600000 >"$folder/set"
+    operate orders:1 orders:2
+    ;;
+list)
+    start_server
+    run "$with_lock" --list '*'
+    expect 'without locks' "$code $out" '1 KEY  HELD BY  FOR  LEASE  WAITING'
+    plant a 1 web-3:4711 1020
+    plant b 2 Zoë 7300
+    plant c 3 ahead -3600
+    plant 注文 4 東京 260000
+    run "$with_lock" --list '*'
+    expect 'the table' "$(sed -E 's/1[789]min/17min/; s/ ([5-9]min |10min)/ 9min /' <<<"$out")" "\
+KEY   HELD BY     FOR    LEASE  WAITING
+a     web-3:4711  17min  9min   0
+b     Zoë         2h     9min   0
+c     ahead       0s     9min   0
+注文  東京        3d     9min   0"
+    "$with_lock" --min-hold 1h often -- true
+    run "$with_lock" --list often
+    expect_part 'a --min-hold' "$out" 'often  (min-hold)  -  '
+    run "$with_lock" -s job -- "$with_lock" -s job -- "$with_lock" -s job -- "$with_lock" --list 'j?b'
+    expect_part 'several holders' "$out" 'job  3 holders  '
+    ;;
+hostile)
+    # Controls, C1, invalid UTF-8, a bidi override, an invisible tag, and what looks like an escape.
+    start_server
+    text=$'é\e[2J\n\x7f\xc2\x9b\xff\xe2\x80\xae\xf3\xa0\x80\x81"\\u{41}\';\\'
+    shown='é\u{1b}[2J\n\u{7f}\u{9b}\x{ff}\u{202e}\u{e0001}\"\\u{41}'\'';\\'
+    decoded='"\xe9\x1b[2J\n\x7f\x9b\ufffd\u202e\U000e0001\"\\u{41}\x27;\\"'
+    is_harmless() { ! LC_ALL=C grep -q '[^ -~]' <<<"${out//é/}${err//é/}" || fail "not escaped: ${out@Q} ${err@Q}"; }
+    for action in --list --inspect --force-release; do
+        key=$text
+        [[ $action != --list ]] || key='*'
+        plant "$text" 1 "$text" 0
+        run "$with_lock" "$action" "$key"
+        expect_part "the label for $action" "$out" " $shown "
+        is_harmless
+        plant "$text" 1 "$text" 0
+        run "$with_lock" "$action" "$key" --json
+        json "all(each['key'] == each['holders'][0]['owner'] == $decoded for each in (it if type(it) is list else [it]))"
+        is_harmless
+    done
+    # Another library's token can be pasted as it is shown.
+    cli set job "$text" >"$folder/set"
+    run "$with_lock" --inspect job
+    is_harmless
+    token=${out#*\'}
+    run "$with_lock" --force-release job --token "${token%\'}"
+    expect 'exit code and key after a pasted token' "$code $(cli exists job)" '0 0'
+    run "$with_lock" $'a\e[2J' -- redis-cli -s "$folder/socket" flushall
+    expect_part 'a key in a message' "$err" 'lock "a\u{1b}[2J"'
+    ;;
+force_release)
+    start_server
+    # spares <exit code> <outcome> <part of the message> [<option>...]
+    spares() {
+        local before
+        before=$(cli get job)
+        run "$with_lock" --force-release job "${@:4}"
+        expect "exit code ($out$err)" "$code" "$1"
+        expect_part 'message' "$err" "$3"
+        run "$with_lock" --force-release job "${@:4}" --json
+        json "it['outcome'] == '$2' and $code == $1"
+        expect 'the key' "$(cli get job)" "$before"
+    }
+    frees() {
+        run "$with_lock" --force-release job --json "$@"
+        json "it['outcome'] == 'freed' and it['state'] == 'held' and $code == 0"
+    }
+    spares 1 free 'free already'
+    cli set job data px 600000 >"$folder/set"
+    spares 3 refused --token
+    spares 2 changed 'changed hands' --token other
+    frees --token data
+    plant job 1 endless 0
+    cli persist job >"$folder/set"
+    spares 3 refused --token
+    frees --token "$(cli get job)"
+    lock_is_free || fail 'the lock is still taken'
+
+    "$with_lock" --min-hold 1h job -- true
+    spares 3 refused --min-hold
+    spares 3 refused --min-hold --token released
+
+    plant job 1 first 0
+    run bash -c '"$0" --force-release job >/dev/full' "$with_lock"
+    expect 'exit code and key if the holder cannot be shown' "$code $(cli exists job)" '125 1'
+
+    # The lock changes hands between the look and the release, while the output is stuck in a full pipe.
+    mkfifo "$folder/pipe"
+    exec 8<>"$folder/pipe"
+    dd if=/dev/zero of="$folder/pipe" bs=4096 oflag=nonblock 2>"$folder/dd" || true
+    cli config resetstat >"$folder/reset"
+    start --force-release job >&8
+    has_looked() { [[ $(cli info commandstats) == *cmdstat_pttl:* ]]; }
+    eventually has_looked
+    plant job 2 second 0
+    cat <&8 >"$folder/drained" &
+    ends 'a release that comes too late' 2 'changed hands meanwhile'
+    expect_part 'the later holder' "$(cli get job)" second
+    frees
+
+    take job --permits 2
+    hung=$pid
+    take job --permits 2
+    spares 3 refused 'several holders. Choose one with --token'
+    run "$with_lock" --inspect job
+    expect_part 'two permits' "$out" 'held by 2 holders,'
+    token=$(awk -v who="$HOSTNAME:$hung" '$2 == who { print $NF }' <<<"$out")
+    frees --token "$token"
+    eventually gone "$hung"
+    spares 2 changed 'changed hands' --token "$token"
+    json "[each['owner'] for each in it['holders']] == ['$HOSTNAME:$pid']"
+    kill "$pid"
+    ends 'the other holder' 143
+    ;;
+reason)
+    # The server's own words say why the command is about to be ended.
+    start_server
+    start_stubborn 12
+    cli config set min-replicas-to-write 1 >"$folder/set"
+    has_said_why() { grep -q 'renewals fail.*NOREPLICAS' "$folder/err"; }
+    eventually has_said_why
+    eventually gone "$(<"$folder/child")"
+    cli config set min-replicas-to-write 0 >"$folder/set"
+    ends 'a command whose renewals are refused' 124
     ;;
 signals)
     start_server
@@ -856,14 +1045,26 @@ tls)
     lock_is_free || fail 'the supervisor has not released the lock'
     ;;
 cluster)
-    start_server_at_port
-    stop_server nosave
-    launch_server --port "$port" --cluster-enabled yes --cluster-announce-ip 127.0.0.1 || exit 77 # its second port is taken
-    cli cluster addslots {0..16383} >"$folder/slots"
+    # Three masters. The hash tags b, c and a belong to the first, the second and the third.
+    at() { folder=$folder/$1 "${@:2}"; }
+    for node in 0 1 2; do
+        mkdir "$folder/$node"
+        for _ in {1..50}; do
+            ports[node]=$((20000 + RANDOM % 12000))
+            ! at "$node" launch_server --port "${ports[node]}" --cluster-enabled yes --cluster-announce-ip 127.0.0.1 || break
+        done
+        at "$node" cli cluster addslots $(seq $((node * 16384 / 3)) $(((node + 1) * 16384 / 3 - 1))) >"$folder/slots"
+        at "$node" cli cluster set-config-epoch $((node + 1)) >"$folder/epoch"
+        at "$node" cli cluster meet 127.0.0.1 "${ports[0]}" >"$folder/meet"
+    done
     is_up() { [[ $(cli cluster info) == *cluster_state:ok* ]]; }
-    eventually is_up
-    run "$with_lock" --url "redis+cluster://127.0.0.1:$port" job -- redis-cli -s "$folder/socket" exists job
-    expect "in a cluster ($err)" "$code $out $(cli exists job)" '0 1 0'
+    for node in 0 1 2; do
+        eventually at "$node" is_up
+    done
+    export DISTLOCK_URL=redis+cluster://127.0.0.1:${ports[0]}
+    run "$with_lock" c -- redis-cli -s "$folder/1/socket" exists c
+    expect "in a cluster ($err)" "$code $out $(at 1 cli exists c)" '0 1 0'
+    operate 'orders:{a}' 'orders:{b}' 'orders:{c}'
     ;;
 sentinel)
     start_server_at_port
@@ -878,6 +1079,7 @@ sentinel)
     done
     run "$with_lock" --url "redis+sentinel://127.0.0.1:$port/main" job -- redis-cli -s "$folder/socket" exists job
     expect "through a sentinel ($err)" "$code $out $(cli exists job)" '0 1 0'
+    DISTLOCK_URL=redis+sentinel://127.0.0.1:$port/main operate orders:1 orders:2
     ;;
 refused)
     # A wrong password is no outage.
@@ -904,8 +1106,10 @@ no_server)
     run "$with_lock" -n job -- touch "$folder/ran"
     expect 'exit code' "$code" 125
     expect_part 'message' "$err" "\"job\" at unix:$folder/socket: No such file or directory"
-    run "$with_lock" --inspect job
-    expect 'exit code of --inspect' "$code" 125
+    for action in --list --inspect --force-release; do
+        run "$with_lock" "$action" job
+        expect "exit code and output of $action" "$code$out" 125
+    done
     begun=$SECONDS
     start job -- touch "$folder/ran"
     ends 'a wait for a server that has never answered' 125 'No such file or directory'
@@ -930,6 +1134,14 @@ job --
 job other -- true
 --inspect
 --inspect job -- true
+--list
+--list job -- true
+--list --inspect job
+--force-release
+--force-release job -- true
+--force-release --list job
+--inspect job --token a
+--json job -- true
 --unknown job -- true
 --wait 5days job -- true
 --wait nan job -- true
@@ -946,13 +1158,15 @@ job other -- true
 FLAGS
     DISTLOCK_URL='' run "$with_lock" --inspect job -- true # wrong in another way too, so that it never connects to the default
     expect_part 'message about an empty variable' "$err" 'DISTLOCK_URL is empty'
+    run "$with_lock" --force-release job --token ''
+    expect_part 'message about an empty token' "$code $err" '125 with_lock: --token'
     run "$with_lock" job echo a b
     expect_part 'message about a command without --' "$err" 'not expected: echo a b. The command comes after KEY and --'
     run "$with_lock" --version
     [[ "$code $out" =~ ^0\ with_lock\ [0-9]+[.][0-9]+[.][0-9]+$ ]] || fail "--version: $code $out"
     run "$with_lock" --help
     expect 'exit code of --help' "$code" 0
-    for flag in url wait nonblock conflict-exit-code ttl min-hold shared permits inspect; do
+    for flag in url wait nonblock conflict-exit-code ttl min-hold shared permits inspect list force-release token json; do
         expect_part 'help' "$out" "--$flag"
     done
     ;;
