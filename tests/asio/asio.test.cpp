@@ -334,6 +334,35 @@ TEST_F(Asio, TheObserverHearsEverythingOnTheExecutor) {
     EXPECT_EQ(events.heard, (words{"contended", "acquired", "renewed", "lost", "taken"}));
 }
 
+TEST_F(Asio, TheObserverHearsOfFailuresAndOutagesOnTheExecutor) {
+    struct recorder final : observer {
+        void failed(std::string_view key, std::error_code error, std::string_view text) override {
+            EXPECT_EQ(std::this_thread::get_id(), thread);
+            EXPECT_EQ(error, errc::unreachable) << text;
+            heard.push_back("failed " + std::string{key});
+        }
+        void outage(std::string_view key, std::string_view reason) override {
+            EXPECT_EQ(std::this_thread::get_id(), thread);
+            EXPECT_FALSE(reason.empty());
+            heard.push_back("outage " + std::string{key});
+        }
+        std::thread::id thread = std::this_thread::get_id();
+        words heard;
+    } events;
+    server.kill9();
+    asio_lock lock{ours, "k", {.give_up_after = unlimited, .observe = &events}};
+    lock.async_try_lock(note("try"));
+    finish(io);
+    EXPECT_EQ(events.heard, words{"failed k"});
+
+    lock.async_lock(note("lock"));
+    EXPECT_TRUE(run_until(io, [&] { return events.heard.size() > 1; }));
+    server.start();
+    finish(io);
+    EXPECT_EQ(events.heard, (words{"failed k", "outage k"}));
+    EXPECT_EQ(log, (words{"try failed", "lock"}));
+}
+
 // ---- while_held
 
 TEST_F(Asio, WhileHeldRenewsAndRefusesASecondCall) {
@@ -522,6 +551,8 @@ TEST(AsioSlow, WorksOverSentinels) {
     net::io_context io;
     asio_pool pool{io, {watches.url()}, "mymaster"};
     run(io, [&] { return uses_all_locks(pool); });
+    asio_pool by_url{io, "redis+sentinel://127.0.0.1:" + std::to_string(watches.port()) + "/mymaster"};
+    run(io, [&] { return uses_all_locks(by_url); });
 }
 
 TEST(AsioSlow, WorksInACluster) {
@@ -529,6 +560,8 @@ TEST(AsioSlow, WorksInACluster) {
     net::io_context io;
     asio_cluster_pool pool{io, nodes.urls()};
     run(io, [&] { return uses_all_locks(pool); });
+    asio_pool by_url{io, "redis+cluster" + nodes.urls()[0].substr(std::string_view{"redis"}.size())};
+    run(io, [&] { return uses_all_locks(by_url); });
 }
 
 using AsioAlone = Asio;
