@@ -106,7 +106,7 @@ take() {
     pid=$!
     eventually there begun
 }
-# operate <key>...: what an operator does about stuck locks at $DISTLOCK_URL. The keys begin with "orders:", and are sorted.
+# operate <key>...: what an operator does about stuck locks at $DISTLOCK_URL. The keys match orders:*, and are sorted.
 operate() {
     local key i holders=() waiters=() time='[0-9]+(s|min)' date='[0-9-]{10}T[0-9:]{8}Z' wanted
     for key; do
@@ -141,7 +141,8 @@ operate() {
     for key; do
         pid=${holders[i++]}
         run "$with_lock" --force-release "$key"
-        [[ "$code $out" == "0 held by $HOSTNAME:$pid,"*"freed from $HOSTNAME:$pid,"* ]] || fail "freeing: $code $out$err"
+        [[ "$code $out" == "0 held by $HOSTNAME:$pid,"*"freed from $HOSTNAME:$pid,"* ]] ||
+            fail "freeing: $code $out$err"
         ends 'a command whose lock was freed' 124
     done
     wait "${waiters[@]}"
@@ -350,7 +351,8 @@ hostile)
         is_harmless
         plant "$text" 1 "$text" 0
         run "$with_lock" "$action" "$key" --json
-        json "all(each['key'] == each['holders'][0]['owner'] == $decoded for each in (it if type(it) is list else [it]))"
+        json "all(each['key'] == each['holders'][0]['owner'] == $decoded
+              for each in (it if type(it) is list else [it]))"
         is_harmless
     done
     # Another library's token can be pasted as it is shown.
@@ -1051,7 +1053,8 @@ cluster)
         mkdir "$folder/$node"
         for _ in {1..50}; do
             ports[node]=$((20000 + RANDOM % 12000))
-            ! at "$node" launch_server --port "${ports[node]}" --cluster-enabled yes --cluster-announce-ip 127.0.0.1 || break
+            ! at "$node" launch_server --port "${ports[node]}" --cluster-enabled yes \
+                --cluster-announce-ip 127.0.0.1 || break
         done
         at "$node" cli cluster addslots $(seq $((node * 16384 / 3)) $(((node + 1) * 16384 / 3 - 1))) >"$folder/slots"
         at "$node" cli cluster set-config-epoch $((node + 1)) >"$folder/epoch"
@@ -1166,7 +1169,8 @@ FLAGS
     [[ "$code $out" =~ ^0\ with_lock\ [0-9]+[.][0-9]+[.][0-9]+$ ]] || fail "--version: $code $out"
     run "$with_lock" --help
     expect 'exit code of --help' "$code" 0
-    for flag in url wait nonblock conflict-exit-code ttl min-hold shared permits inspect list force-release token json; do
+    for flag in url wait nonblock conflict-exit-code ttl min-hold shared permits \
+        inspect list force-release token json; do
         expect_part 'help' "$out" "--$flag"
     done
     ;;

@@ -7,7 +7,7 @@ namespace {
 
 template <plugin_entry& Other>
 bool works_beside(const char* url) {
-    std::error_code ec;
+    std::error_code ec; // NOLINT(misc-const-correctness): Other sets it
     return !Other(url, "held", nullptr, ec) && !ec && Other(url, "other", nullptr, ec);
 }
 

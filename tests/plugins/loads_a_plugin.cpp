@@ -16,7 +16,7 @@ int main(int /*argc*/, char** argv) {
         std::puts(dlerror());
         return 1;
     }
-    std::error_code ec;
+    std::error_code ec; // NOLINT(misc-const-correctness): the plugin sets it
     reinterpret_cast<plugin_entry*>(entry)(argv[3], "k", nullptr, ec);
     if (ec.category() == distlock::error_category()) {
         std::puts("the plugin has the program's category, so this proves nothing");

@@ -16,7 +16,8 @@ two_versions)
     expect 'exit code and locks that are left' "$code$err $(cli exists held other)" '0 0'
     # The dynamic linker would give both the same code for a name that they share, whatever their layouts.
     for version in this next; do
-        nm --dynamic --defined-only "${plugins[$version]}" | awk '/distlock/ { print $NF }' | sort -u >"$folder/$version"
+        nm --dynamic --defined-only "${plugins[$version]}" | awk '/distlock/ { print $NF }' |
+            sort -u >"$folder/$version"
         [[ -s $folder/$version ]] || fail "$version version exports nothing of distlock, so this proves nothing"
     done
     expect 'shared symbols' "$(comm -12 "$folder/this" "$folder/next")" ''
