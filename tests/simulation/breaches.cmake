@@ -44,7 +44,7 @@ endif()
 
 # A token is never asked with again once a release of it has been sent.
 breach(token_used_again exclusive)
-plant(engine/claim.hpp "detail::make_token(random, kind_->owner, today)"
+plant(engine/claim.hpp "detail::make_token(random, kind_->owner.empty() ? home.label : kind_->owner, asked_at)"
       "@ON@ && !home.past.empty() && home.past.back().kind == kind_ && !home.claims.contains(home.past.back().token)
        ? home.past.back().token : @TEXT@")
 

@@ -22,9 +22,11 @@ inline constexpr std::size_t token_digits = 32;
 
 inline void append_hex(std::string& out, std::span<const std::byte> octets) {
     constexpr std::string_view digits = "0123456789abcdef";
+    out.resize(out.size() + 2 * octets.size());
+    char* at = out.data() + out.size() - 2 * octets.size();
     for (const std::byte each : octets) {
-        out += digits[std::to_integer<std::size_t>(each >> 4)];
-        out += digits[std::to_integer<std::size_t>(each & std::byte{0xf})];
+        *at++ = digits[std::to_integer<std::size_t>(each >> 4)];
+        *at++ = digits[std::to_integer<std::size_t>(each & std::byte{0xf})];
     }
 }
 

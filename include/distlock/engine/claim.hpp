@@ -198,8 +198,8 @@ inline claim::claim(context& home, std::shared_ptr<const terms> kind, const requ
         std::array<std::byte, detail::token_digits / 2> random{};
         home.random_octets(random);
         ticket_ = ticket != 0 ? ticket : home.time_of_day().time_since_epoch() / std::chrono::microseconds{1};
-        token_ = detail::make_token(random, kind_->owner.empty() ? home.label : kind_->owner,
-                                    std::chrono::system_clock::time_point{std::chrono::microseconds{ticket_}});
+        const std::chrono::system_clock::time_point asked_at{std::chrono::microseconds{ticket_}};
+        token_ = detail::make_token(random, kind_->owner.empty() ? home.label : kind_->owner, asked_at);
     }
     const bool sets = asked.begins_with_set && asked.how != manner::adopt && kind_->room == 1 && !kind_->is_fenced;
     seats_.reserve(home.links.size() * kind_->keys.size());

@@ -291,7 +291,10 @@ inline time_point claim::renewal_after(const seat& at, time_point sent) const {
     const duration crowded = std::chrono::microseconds{500} * static_cast<std::int64_t>(home_.seats);
     const duration interval =
         std::min(std::max<duration>(place_ttl / 3, crowded), duration{std::min(kind_->ttl, at.cap)} / 3);
-    const time_point usual = renewals_from_ + ((sent - renewals_from_) / interval + 1) * interval;
+    const time_point exact = renewals_from_ + ((sent - renewals_from_) / interval + 1) * interval;
+    // Renewals that are due at nearly the same time go out in one write.
+    const duration grid = std::min<duration>(interval / 64, milliseconds{15});
+    const time_point usual = exact + grid - exact.time_since_epoch() % grid;
     // After a cut, the lease may end before that.
     const bool is_short = at.held_until > sent && at.held_until < renewals_until_;
     return is_short ? std::min(usual, sent + std::max<duration>((at.held_until - sent) / 2, milliseconds{1})) : usual;

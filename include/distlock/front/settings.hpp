@@ -54,23 +54,24 @@ struct settings {
                                                                     .is_watched = home->plan.has_thread,
                                                                     .is_fenced = options.fenced,
                                                                     .is_observed = observe != nullptr});
+        if (has_readers) {
+            auto changed = std::make_shared<engine::terms>(*usual);
+            changed->room = engine::terms::room_for_readers;
+            changed->is_fenced = false;
+            changed->keys.front().counter.clear();
+            for_readers = std::move(changed);
+        }
     }
 
     /// The terms for a reader, or for a lease that is renewed whatever the options say.
     std::shared_ptr<const engine::terms> terms_for(bool shares, bool renews) const {
-        if (!shares && (!renews || usual->is_renewed)) {
-            return usual;
+        const auto& plain = shares ? for_readers : usual;
+        if (!renews || plain->is_renewed) {
+            return plain;
         }
-        auto changed = std::make_shared<engine::terms>(*usual);
-        if (shares) {
-            changed->room = engine::terms::room_for_readers;
-            changed->is_fenced = false;
-            changed->keys.front().counter.clear();
-        }
-        if (renews) {
-            changed->is_renewed = true;
-            changed->max_hold = max_hold;
-        }
+        auto changed = std::make_shared<engine::terms>(*plain);
+        changed->is_renewed = true;
+        changed->max_hold = max_hold;
         return changed;
     }
 
@@ -93,6 +94,7 @@ struct settings {
     /// A lock over a transport without a thread does all its work on its watchdog's, if it names one.
     std::shared_ptr<const engine::home> home;
     std::shared_ptr<const engine::terms> usual;
+    std::shared_ptr<const engine::terms> for_readers;
     polling retry;
     std::chrono::milliseconds max_hold;
     std::chrono::milliseconds give_up_after;

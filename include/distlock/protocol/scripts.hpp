@@ -23,6 +23,7 @@ inline constexpr std::int64_t is_shared = -2;
 
 namespace part {
 
+// Whatever writes the lock's key keeps `value` true, because each call of the server costs as much as a whole command.
 inline constexpr char head[] = R"(
 local call, try, lock, token, shared = redis.call, redis.pcall, KEYS[1], ARGV[1], 'distlock.shared'
 local value = call('get', lock)
@@ -56,10 +57,13 @@ end
 
 // Ends an exclusive lease. A server without memory refuses SET as a script's first write, but not PEXPIRE.
 inline constexpr char free_it[] = R"(
-if value == token and ARGV[2] then
+local ours = value == token
+if ours and ARGV[2] then
+  value = 'released'
   call('pexpire', lock, ARGV[2])
-  call('set', lock, 'released', 'px', ARGV[2])
-elseif value == token then
+  call('set', lock, value, 'px', ARGV[2])
+elseif ours then
+  value = false
   call('del', lock)
 end
 )";
@@ -68,17 +72,15 @@ inline constexpr char sharing[] = R"(
 local sharers, time = KEYS[2], call('time')
 local us = time[1] * 1000000 + time[2]
 local now = math.floor(us / 1000)
+if value == shared then call('zremrangebyscore', sharers, '-inf', now - 1) end
 
--- Returns how many hold the lock (an exclusive owner fills every room), whether we do, and the key's value.
-local function holders()
-  local held = call('get', lock)
-  if held ~= shared then return held and math.huge or 0, held == token, held end
-  call('zremrangebyscore', sharers, '-inf', now - 1)
-  return call('zcard', sharers), call('zscore', sharers, token) ~= false, held
+local function is_ours()
+  return value == token or value == shared and call('zscore', sharers, token)
 end
 
 local function end_with_last_sharer()
   local last = call('zrange', sharers, -1, -1, 'withscores')[2]
+  value = last and shared or false
   if not last then return call('del', lock) end
   call('pexpireat', sharers, last)
   call('set', lock, shared, 'pxat', last)
@@ -89,12 +91,20 @@ end
 inline constexpr char line[] = R"(
 local line, places, counter = KEYS[3], KEYS[4], KEYS[5]
 
+-- An exclusive owner fills every room.
+local function holders()
+  return value == shared and call('zcard', sharers) or value and math.huge or 0
+end
+
 -- Never shortens a lease, so a late copy of a command does no harm.
 local function hold(who, room, ends)
-  local left = call('pttl', lock)
-  if room == 1 then return call('set', lock, who, 'pxat', math.max(ends, now + left)) end
+  if room == 1 then
+    if value then ends = math.max(ends, now + call('pttl', lock)) end
+    value = who
+    return call('set', lock, who, 'pxat', ends)
+  end
   -- Whoever deletes the key ends the leases of its sharers too.
-  if left == -2 then call('del', sharers) end
+  if not value then call('del', sharers) end
   call('zadd', sharers, 'gt', ends, who)
   end_with_last_sharer()
 end
@@ -161,31 +171,33 @@ inline constexpr script take{take_text.text(), "1501cf9f626e03e3203d7f6f1c495696
 /// waited), stamp, inbox, 1 if we should still have a place.
 inline constexpr lua ask_text{part::head, part::fencing, part::sharing, part::line, R"(
 local ttl, room, place, ticket = tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4]), tonumber(ARGV[5])
-local taken, ours, holder = holders()
+local taken = holders()
 if taken == 0 and ARGV[8] == '1' and not call('zscore', line, token) then return {2} end
-if not ours and (taken >= room or call('exists', line) == 1) then
+if not is_ours() and (taken >= room or call('exists', line) == 1) then
   -- If we cannot see the asker listen even now (a proxy, a missing right), its silence will mean nothing later.
   local inbox = ARGV[7] ~= '' and listens(ARGV[7]) and ARGV[7] or ''
-  call('zadd', line, ticket == 1 and 'lt' or 'nx', ticket > 0 and ticket or us + ticket, token)
+  local is_new = 1 == call('zadd', line, ticket == 1 and 'lt' or 'nx', ticket > 0 and ticket or us + ticket, token)
   call('pexpire', line, 15000)
-  local ahead = first() == token and 0 or tonumber(try('zrank', line, token)) or math.min(call('zcard', line) - 1, 10)
+  local ahead = tonumber(try('zrank', line, token)) or first() == token and 0 or math.min(call('zcard', line) - 1, 10)
   -- Who asks while it is first has just proved that it is alive. For a moment that is as good as a SET on its way.
   local ready = ahead == 0 and now + 50 or 0
   -- Those far back ask less often, or a long line would keep the server from serving it.
   local ends = now + (place > 0 and place + math.min(20 * ahead, 9000) or 1)
   call('hset', places, token, string.format('%d %d %d %d %s %s', ends, ready, room, ttl, ARGV[6], inbox))
   call('pexpire', places, 15000)
-  admit(false)
-  taken, ours, holder = holders()
-  if not ours then
+  -- Without room there is nothing to do but drop the dead, which is left to those who have waited for a while.
+  if taken < room or ahead > 0 and not is_new then
+    admit(false)
     if first() == token then ahead = 0 end
+  end
+  if taken >= room or not is_ours() then
     if place == 0 then leave(token) end
     local left = call('pttl', lock)
-    if holder == shared and room > 1 then
+    if value == shared and room > 1 then
       left = (call('zrange', sharers, 0, 0, 'withscores')[2] or now) - now
     end
     -- Other libraries release without a word.
-    holder = holder or ''
+    local holder = value or ''
     local calls = ahead > 0 or holder == shared or holder == 'released' or holder:sub(1, 400):find('^%x+|.*@%d+$')
     return {0, left, ahead, inbox ~= '' and calls and 1 or 0, holder:sub(1, 8)}
   end
@@ -194,7 +206,7 @@ local fence = number(counter, ttl, true)
 hold(token, room, now + ttl)
 return {1, fence}
 )"};
-inline constexpr script ask{ask_text.text(), "2d7efab57e2235af7464bee37fe017c23a2a2098"};
+inline constexpr script ask{ask_text.text(), "ea2abc427e016c66f7bf90f77e696738a96297fe"};
 
 /// Makes the lease last for at least the ttl. Never acquires. KEYS: lock, and for a sharer the sharers. ARGV: token,
 /// ttl, and anything more to cut a longer lease down to it.
@@ -205,12 +217,12 @@ end
 )", part::not_ours, R"(
 if value ~= shared or not KEYS[2] then return not_ours() end
 )", part::sharing, R"(
-if not select(2, holders()) then return not_ours() end
+if not is_ours() then return not_ours() end
 call('zadd', sharers, ARGV[3] and 'xx' or 'gt', now + ARGV[2], token)
 end_with_last_sharer()
 return 1
 )"};
-inline constexpr script renew{renew_text.text(), "515de588a5d715147621f0888ee7b42cebea635d"};
+inline constexpr script renew{renew_text.text(), "363206b6cd37811ba58c49758cb38a6c9d9f336b"};
 
 /// Raises the counter to a number if we hold the key, and answers as `take` does with what it holds then.
 /// KEYS: lock, counter. ARGV: token, ttl, the number.
@@ -222,20 +234,18 @@ inline constexpr script raise{raise_text.text(), "8941ec7f1b15ab6754e1b1e0ae72e1
 
 /// Compare-and-delete. KEYS: lock. ARGV: token, and the rest of a min_hold if there is one.
 inline constexpr lua drop_text{part::head, part::not_ours, part::free_it, R"(
-return value == token and 1 or not_ours()
+return ours and 1 or not_ours()
 )"};
-inline constexpr script drop{drop_text.text(), "e985964e5e5ac9cb02876f730ab88bb37c96cb4c"};
+inline constexpr script drop{drop_text.text(), "9a0097c8d39177119a8dad58b332a94f011d4245"};
 
 /// Removes whatever the token has, the lock or a place, and lets the next in. KEYS: as for `ask`, or for a sharer only
 /// the first two. ARGV: as for `drop`.
 inline constexpr lua release_text{part::head, part::free_it, R"(
-if value == token and try('exists', KEYS[3] or lock) ~= 1 then return 1 end
+if ours and try('exists', KEYS[3] or lock) ~= 1 then return 1 end
 )", part::fencing, part::sharing, part::line, R"(
-local ours = value == token
-local has_moved = ours
-if value == shared and select(2, holders()) then
-  ours = true
-  call('zrem', sharers, token)
+local has_moved, outcome = ours, ours and 1 or value == shared and -2 or value and -1 or 0
+if value == shared and call('zrem', sharers, token) == 1 then
+  outcome = 1
   if ARGV[2] then call('zadd', sharers, now + ARGV[2], 'released.' .. token) end
   end_with_last_sharer()
 elseif not ours and line then
@@ -244,9 +254,9 @@ elseif not ours and line then
 end
 -- Whatever is wrong with the line, the lock is released.
 if line then pcall(admit, has_moved) end
-return ours and 1 or value == shared and -2 or value and -1 or 0
+return outcome
 )"};
-inline constexpr script release{release_text.text(), "3e37a8574c0ee2d461b571f0e1dccd0f25c75bfc"};
+inline constexpr script release{release_text.text(), "e3bda401656b4b49172101ac6c898fd5f4c5045c"};
 
 /// How many sharers, and how many waiters, `holder` looks at in one step. Their tokens fit into a reply of 64 KiB.
 inline constexpr std::int64_t holder_page = 75;

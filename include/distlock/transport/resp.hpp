@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-#include <array>
+#include <algorithm>
 #include <charconv>
 #include <cstddef>
 #include <span>
@@ -10,26 +10,39 @@
 
 namespace distlock::inline v0_2::transport {
 
-/// Appends the line that stands before a command ('*') or a word ('$').
-inline void append_header(std::string& out, char mark, std::size_t count) {
-    std::array<char, 24> line{mark};
-    auto* end = std::to_chars(line.data() + 1, line.data() + line.size() - 2, count).ptr;
-    *end++ = '\r';
-    *end++ = '\n';
-    out.append(line.data(), static_cast<std::size_t>(end - line.data()));
-}
-
 /// Appends a command in RESP, whose words are those of `head` and then those of `rest`. They may contain any octet.
 /// Precondition: there is a word, because a server does not answer an empty command.
 inline void append_command(std::string& out, std::span<const std::string_view> head,
                            std::span<const std::string_view> rest = {}) {
-    append_header(out, '*', head.size() + rest.size());
+    constexpr std::size_t framing = 25; // a mark, 20 digits and two line ends
+    const std::size_t begin = out.size();
+    std::size_t most = begin + framing;
     for (const auto part : {head, rest}) {
         for (const auto word : part) {
-            append_header(out, '$', word.size());
-            out.append(word).append("\r\n");
+            most += framing + word.size();
         }
     }
+    out.resize_and_overwrite(most, [&](char* text, std::size_t) {
+        char* at = text + begin;
+        const auto end_line = [&at] {
+            *at++ = '\r';
+            *at++ = '\n';
+        };
+        const auto announce = [&](char mark, std::size_t count) {
+            *at++ = mark;
+            at = std::to_chars(at, text + most, count).ptr;
+            end_line();
+        };
+        announce('*', head.size() + rest.size());
+        for (const auto part : {head, rest}) {
+            for (const auto word : part) {
+                announce('$', word.size());
+                at = std::copy(word.begin(), word.end(), at);
+                end_line();
+            }
+        }
+        return static_cast<std::size_t>(at - text);
+    });
 }
 
 } // namespace distlock::inline v0_2::transport
