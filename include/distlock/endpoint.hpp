@@ -57,6 +57,9 @@ public:
             text_ = text;
         }
     }
+    /// Not for an int: {"host", 6379} is a mistake.
+    url_text(const char* text, std::same_as<std::size_t> auto length) noexcept
+        : text_{text, length} {}
     operator std::string_view() const noexcept { return text_; } // NOLINT(google-explicit-constructor)
 
 private:

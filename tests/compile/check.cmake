@@ -9,8 +9,8 @@ cmake_minimum_required(VERSION 4.4)
 set(ENV{LC_ALL} C) # the compiler's own words
 
 function(compile result output)
-    execute_process(COMMAND ${CXX} -std=c++23 -I ${INCLUDE} -Wall -Wextra -Werror ${ARGN} -fsyntax-only ${SOURCE}
-                    ERROR_VARIABLE errors RESULT_VARIABLE code)
+    execute_process(COMMAND ${CXX} -std=c++23 -I ${INCLUDE} -D DISTLOCK_COMPILED -Wall -Wextra -Werror ${ARGN}
+                            -fsyntax-only ${SOURCE} ERROR_VARIABLE errors RESULT_VARIABLE code)
     set(${result} ${code} PARENT_SCOPE)
     set(${output} "${errors}" PARENT_SCOPE)
 endfunction()

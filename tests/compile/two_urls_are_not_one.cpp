@@ -4,8 +4,8 @@
 
 void use() {
 #ifdef REJECT
-    distlock::hiredis_connection redis({"redis://a", "redis://bc"}); // says: ambiguous
-    distlock::pool<> shared({"redis://a", "redis://bc"});            // says: ambiguous
+    distlock::hiredis_connection redis({"redis://a", "redis://bc"}); // says: mistaken_url
+    distlock::pool<> shared({"redis://a", "redis://bc"});            // says: mistaken_url
 #else
     distlock::hiredis_connection redis{"redis://a"};
     distlock::hiredis_connection named{{.host = "a"}};

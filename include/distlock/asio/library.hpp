@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
+#include "distlock/detail/needs_cxx23.hpp"
+
 /// Selects the standalone Asio, or Boost's if DISTLOCK_BOOST_ASIO is defined.
 
 #ifdef DISTLOCK_BOOST_ASIO
