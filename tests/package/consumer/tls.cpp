@@ -4,5 +4,5 @@
 
 int main() {
     const distlock::hiredis_connection redis{"rediss://127.0.0.1:1", {.tls = distlock::openssl{}}};
-    return redis.is_open() ? 1 : 0;
+    return redis.address().empty() ? 1 : 0;
 }
