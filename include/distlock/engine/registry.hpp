@@ -6,11 +6,9 @@
 #include "distlock/engine/claim_speech.hpp"
 #include "distlock/engine/context.hpp"
 #include "distlock/engine/link.hpp"
+#include "distlock/protocol/call.hpp"
 
 #include <algorithm>
-#include <charconv>
-#include <cstddef>
-#include <cstdint>
 #include <string_view>
 
 namespace distlock::inline v0_2::engine {
@@ -18,21 +16,10 @@ namespace distlock::inline v0_2::engine {
 /// Brings the links' news to the claims that it concerns.
 class registry : public context, public link::listener {
 public:
-    /// The message is "fence seat.stamp token". Anybody may have published it.
     void called(link& from, std::string_view message, time_point now) override {
-        const auto read = [&message](auto& number, char separator) {
-            const auto [rest, error] = std::from_chars(message.data(), message.data() + message.size(), number);
-            message.remove_prefix(static_cast<std::size_t>(rest - message.data()));
-            const bool is_whole = error == std::errc{} && message.starts_with(separator);
-            message.remove_prefix(is_whole ? 1 : 0);
-            return is_whole;
-        };
-        std::int64_t fence = 0;
-        std::size_t index = 0;
-        duration::rep stamp = 0;
-        if (read(fence, ' ') && read(index, '.') && read(stamp, ' ')) {
-            for (auto [found, end] = claims.equal_range(message); found != end; ++found) {
-                found->second->called(from, index, time_point{duration{stamp}}, fence, now);
+        if (const auto call = protocol::call_in(message)) {
+            for (auto [found, end] = claims.equal_range(call->token); found != end; ++found) {
+                found->second->called(from, call->seat, time_point{duration{call->stamp}}, call->fence, now);
             }
         }
     }

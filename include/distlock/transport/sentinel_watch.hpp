@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: MIT
 #pragma once
 
-#include "distlock/detail/number.hpp"
 #include "distlock/engine/loop.hpp"
 #include "distlock/transport/informant.hpp"
+#include "distlock/transport/sentinel_word.hpp"
 
 #include <algorithm>
 #include <chrono>
@@ -21,13 +21,7 @@ namespace distlock::inline v0_2::transport {
 /// (https://redis.io/docs/latest/develop/reference/sentinel-clients/)
 class sentinel_watch final : engine::timer {
 public:
-    /// What a sentinel has last said.
-    struct word {
-        std::string host;
-        std::uint16_t port = 0; ///< 0: nothing yet
-        std::uint64_t epoch = 0;
-        bool is_promoting = false; ///< a replica is being made the master, and is not named yet
-    };
+    using word = sentinel_word;
 
     class owner {
     public:
@@ -149,25 +143,6 @@ private:
     static engine::failure ignorance_of(const sentinel& one) {
         return {errc::refused, one.source.server().address() + ": the sentinel knows no master of this name",
                 engine::outlook::final};
-    }
-
-    static word word_in(const reply& state, const reply& address) {
-        word made;
-        if (const auto& parts = address.elements(); parts.size() == 2 && !parts[0].text().empty()) {
-            made.host = parts[0].text();
-            made.port = detail::number_in<std::uint16_t>(parts[1].text()).value_or(0);
-        }
-        const auto& fields = state.elements();
-        for (std::size_t i = 0; i + 1 < fields.size(); i += 2) {
-            const std::string_view value = fields[i + 1].text();
-            if (fields[i].text() == "config-epoch") {
-                made.epoch = detail::number_in<std::uint64_t>(value).value_or(0);
-            } else if (fields[i].text() == "failover-state") { // not wait_start: that sentinel may never be elected
-                made.is_promoting =
-                    value == "select_slave" || value == "send_slaveof_noone" || value == "wait_promotion";
-            }
-        }
-        return made;
     }
 
     void end_round(time_point now) {
