@@ -236,7 +236,8 @@ subject subject_of(const char* name) {
     return {.name = name,
             .start = []() -> std::unique_ptr<site> { return std::make_unique<site_of<Make, Over>>(); },
             .is_wrapper = wrapper<lock>,
-            .is_recursive = requires(lock& it) { it.depth(); }};
+            .is_recursive = requires(lock& it) { it.depth(); },
+            .has_thread = requires(Over& it) { it.conn.watchdog(); }};
 }
 
 } // namespace

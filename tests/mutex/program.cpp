@@ -40,6 +40,7 @@ bool expect(bool holds, const char* what, int line) {
 }
 
 std::string socket_path;
+const pid_t first_process = ::getpid();
 
 /// Sends one command to the server and returns the reply as a number.
 long long ask(const std::string& command) {
@@ -411,6 +412,10 @@ void a_forked_child_closes_its_connections(const std::string& url) {
 
 } // namespace
 // NOLINTEND(modernize-*, readability-container-contains)
+
+/// In a forked child, all that the parent's threads own looks like a leak.
+// NOLINTNEXTLINE(bugprone-reserved-identifier,readability-identifier-naming): the sanitizer's name
+extern "C" int __lsan_is_turned_off() { return ::getpid() != first_process ? 1 : 0; }
 
 int main(int count, char** arguments) try {
     socket_path = arguments[count - 1];
