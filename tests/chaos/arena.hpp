@@ -3,6 +3,7 @@
 
 #include "chaos/history.hpp"
 #include "chaos/plan.hpp"
+#include "chaos/replicated.hpp"
 #include "chaos/worker.hpp"
 #include "support/certificates.hpp"
 #include "support/fault_proxy.hpp"
@@ -50,6 +51,10 @@ public:
             servers_.front()->serve_slots();
         } else if (lock_ == "over_sentinel") {
             sentinel_.emplace(servers_.front()->port(), 2); // it starts no failover, which could lose writes
+        } else if (lock_ == "over_replicas") { // here and below, our own server only shows how slow the machine is
+            replicated_ = std::make_unique<watched_pair>();
+        } else if (lock_ == "over_shards") {
+            replicated_ = std::make_unique<shards>(key);
         }
         for (std::size_t i = 0; i < servers_.size(); ++i) {
             watchers_.emplace_back([this, i](const std::stop_token& stop) {
@@ -69,8 +74,23 @@ public:
     /// The output of workers that did not end as they should.
     const std::string& complaints() const { return complaints_; }
 
-    /// Returns false if the fault needs a proxy and this run has none.
-    bool can_cause(fault what) const { return has_proxies() || what < fault::cut_worker || what > fault::lose_answer; }
+    /// Returns false if the fault needs a proxy and this run has none, or if it would start a failover.
+    bool can_cause(fault what) const {
+        return what >= fault::pause_server ? !replicated_
+                                           : has_proxies() || what < fault::cut_worker || what > fault::lose_answer;
+    }
+
+    std::vector<upheaval> upheavals() const {
+        return replicated_ ? replicated_->upheavals() : std::vector{upheaval::restart_empty};
+    }
+
+    /// Returns when the owners have had their time to speak up.
+    void undergo(upheaval what, int server) {
+        const auto since = now();
+        replicated_ ? replicated_->undergo(what) : server_at(server).restart(redis_server::data::lose);
+        log_about(server)(what::forgot, 0, since);
+        std::this_thread::sleep_for(3s);
+    }
 
     void carry_out(const step& next) {
         switch (next.what) {
@@ -91,7 +111,7 @@ public:
             break;
         case fault::cut_clients:
             if (next.begins) {
-                server_at(next.target).connect_admin().kill_clients();
+                master_at(next.target).connect_admin().kill_clients();
                 for (const auto& each : workers_) {
                     log_about(each.number)(what::away, 0, now());
                 }
@@ -154,12 +174,16 @@ private:
     bool has_proxies() const { return !lock_.starts_with("over_"); }
     worker& worker_at(int place) { return workers_.at(static_cast<std::size_t>(place)); }
     redis_server& server_at(int place) { return *servers_.at(static_cast<std::size_t>(place)); }
+    redis_server& master_at(int place) { return replicated_ ? replicated_->master() : server_at(place); }
     recorder log_about(int who) const { return {dir_.path() / "run.history", who}; }
     std::filesystem::path output(const worker& of) const {
         return dir_.path() / (std::to_string(of.number) + ".output");
     }
 
     std::string direct_url(const redis_server& of) const {
+        if (replicated_) {
+            return replicated_->url();
+        }
         if (sentinel_) {
             return "redis+sentinel://127.0.0.1:" + std::to_string(sentinel_->port()) + "/mymaster";
         }
@@ -240,10 +264,10 @@ private:
     bool note_leftovers() {
         bool some = false;
         for (int i = 0; i < servers(); ++i) {
-            auto admin = server_at(i).connect_admin();
-            for (const auto& key : admin.keys("*chaos*")) {
-                const auto left = admin.pttl(key);
-                const bool may_outlive_it = left != -1 && key.contains(":distlock."); // side keys expire later
+            auto admin = master_at(i).connect_admin();
+            for (const auto& name : admin.keys("*chaos*")) {
+                const auto left = admin.pttl(name);
+                const bool may_outlive_it = left != -1 && name.contains(":distlock."); // side keys expire later
                 if (left != -2 && !may_outlive_it) {
                     log_about(i)(what::left, 0, left == -1 ? time{0} : now() + std::chrono::milliseconds{left});
                     some = true;
@@ -259,6 +283,7 @@ private:
     distlock::test::authority authority_;
     std::vector<std::unique_ptr<redis_server>> servers_;
     std::optional<distlock::test::sentinel> sentinel_;
+    std::unique_ptr<replicated> replicated_;
     std::array<time, 3> down_since_{};
     std::array<worker, leases.size()> workers_;
     std::string complaints_;

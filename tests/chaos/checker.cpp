@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <iterator>
 #include <map>
+#include <set>
 #include <tuple>
 #include <utility>
 
@@ -130,6 +131,7 @@ private:
             break;
         }
         case what::killed: {
+            dead_.insert(now.who);
             const auto read = read_at(now.at);
             absences.push_back({now.who, {now.at, now.at}, read, {now.at, read + with.ttl_of(now.who)}});
             for (auto it = asking_.lower_bound({now.who, 0}); it != asking_.end() && it->first.first == now.who;) {
@@ -143,6 +145,13 @@ private:
                 downtimes_.push_back({now.who, {now.until, now.at + recovery}});
             }
             break;
+        case what::forgot: // nobody speaks up for the lease of a dead owner
+            for (const auto& [whose, place] : owning_) {
+                if (dead_.contains(whose.first)) {
+                    owners[place].end = std::min(owners[place].end, now.until);
+                }
+            }
+            [[fallthrough]];
         case what::restarted:
             downtimes_.push_back({now.who, {now.until, now.at + owners_first + recovery}});
             break;
@@ -184,6 +193,7 @@ private:
 
     std::vector<std::pair<int, interval>> downtimes_;
     std::vector<event> late_;
+    std::set<int> dead_;
     std::map<thread, time> asking_;
     std::map<thread, std::size_t> owning_;
 };

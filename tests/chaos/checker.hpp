@@ -28,7 +28,7 @@ struct violation {
 /// Reads a history in time order and finds what a lock must never do. It does not know how the locks work.
 ///
 /// 1. Two clients own the lock, or more clients than are allowed to share it. A client owns it from `got` until
-///    `releases` or the end of its lease, whichever comes first.
+///    `releases` or the end of its lease, whichever comes first. A dead one also ends with the server's data.
 /// 2. An owner has a lower number than an earlier one, or the same number with another lease.
 /// 3. A client has been waiting for more than 2 s for a lock that should be free. A client that is killed, stopped or
 ///    cut off may keep it for its ttl if it has it, or is just getting it, and for a second if it only waits. Time

@@ -45,6 +45,12 @@ TEST(ChaosChecker, TwoOwners) {
         << "a short one within a long one";
 }
 
+TEST(ChaosChecker, OnlyTheDeadLoseTheirLockWithTheServersData) {
+    const event forgot{4s, 0, 0, what::forgot, 3s};
+    EXPECT_EQ(found_in({got(1s, 1, 9s, 1), forgot, got(6s, 2, 11s, 2)}), "two own the lock. ");
+    EXPECT_EQ(found_in({got(1s, 1, 9s, 1), {2s, 1, 0, what::killed}, forgot, got(6s, 2, 11s, 2)}), "");
+}
+
 TEST(ChaosChecker, SharedByTwo) {
     EXPECT_EQ(found_in({got(1s, 1, 6s, 0), got(2s, 2, 7s, 0), got(6s, 3, 8s, 0), got(8s, 4, 9s, 1)}, 1, 2), "");
     EXPECT_EQ(found_in({got(1s, 1, 6s, 0), got(2s, 2, 7s, 0), got(3s, 3, 8s, 0)}, 1, 2), "too many share the lock. ");

@@ -17,9 +17,16 @@
 namespace chaos {
 namespace {
 
-constexpr std::array words{"asks for the lock",          "got the lock",    "still has the lock",
-                           "releases the lock",          "gave up waiting", "was killed",
-                           "was stopped or cut off",     "answered late",   "has restarted",
+constexpr std::array words{"asks for the lock",
+                           "got the lock",
+                           "still has the lock",
+                           "releases the lock",
+                           "gave up waiting",
+                           "was killed",
+                           "was stopped or cut off",
+                           "answered late",
+                           "has restarted",
+                           "may have lost its data",
                            "still has a key of the lock"};
 
 } // namespace
@@ -41,9 +48,9 @@ std::string to_text(const event& shown, time start) {
         out << ", number " << shown.fence;
     }
     if (shown.until != time{0}) {
-        out << (shown.what == what::late                                    ? ", due at "
-                : shown.what == what::away || shown.what == what::restarted ? ", since "
-                                                                            : ", until ")
+        out << (shown.what == what::late                               ? ", due at "
+                : shown.what >= what::away && shown.what != what::left ? ", since "
+                                                                       : ", until ")
             << seconds(shown.until) << " s";
     }
     return out.str();

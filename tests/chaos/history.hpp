@@ -28,6 +28,7 @@ enum class what : std::uint8_t {
     away,      ///< a worker was stopped or cut off from `until` to now
     late,      ///< a server has just sent a reply that was due at `until`
     restarted, ///< a server was down from `until` to now
+    forgot,    ///< the same, and it may have lost its data
     left,      ///< a server still has a key of the lock; `until` is when it expires, or 0 for never
 };
 

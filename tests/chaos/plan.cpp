@@ -16,7 +16,7 @@ std::vector<step> plan_faults(std::uint64_t seed, std::chrono::seconds duration,
     dice random{seed};
     std::vector<step> plan;
     std::map<std::pair<bool, int>, std::chrono::microseconds> busy_until;
-    const auto last = duration - 3s;
+    const auto last = std::min(duration, round_length) - 3s;
     // Some faults come in quick succession. Others are followed by a pause that shows whether the lock can be acquired
     // again.
     for (auto at = random.between(50ms, 1s); at < last;

@@ -21,6 +21,10 @@ enum class fault : std::uint8_t {
 inline constexpr std::array fault_names{"kills",        "stops",        "cuts",          "lost commands",
                                         "lost answers", "CLIENT KILLs", "server pauses", "server restarts"};
 
+/// What can make a server forget a lock. The promise is for one of these at a time, so each has no fault beside it.
+enum class upheaval : std::uint8_t { restart_empty, fail_over, crash_master, move_slot };
+inline constexpr std::array upheaval_names{"empty restarts", "planned failovers", "crashed masters", "moved slots"};
+
 /// The beginning or the end of a fault.
 struct step {
     std::chrono::microseconds at;
@@ -29,7 +33,10 @@ struct step {
     bool begins;
 };
 
-/// The faults of a run of this length. All are over 3 s before its end.
+/// A run is a row of rounds, each with its faults and then an upheaval.
+inline constexpr std::chrono::seconds round_length{13};
+
+/// The faults of one round in a run of this length. All are over 3 s before the round's end.
 std::vector<step> plan_faults(std::uint64_t seed, std::chrono::seconds duration, int workers, int servers);
 
 } // namespace chaos

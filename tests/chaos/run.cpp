@@ -41,17 +41,25 @@ void print(std::ostream& out, const std::vector<event>& history, const violation
 bool run(const std::string& lock, std::uint64_t seed, std::chrono::seconds duration) {
     arena here{lock, seed};
     std::array<int, fault_names.size()> faults{};
-    const auto start = now();
-    const auto own_seed = seed + std::hash<std::string>{}(lock); // each lock gets different faults
-    for (const auto& next : plan_faults(own_seed, duration, here.workers(), here.servers())) {
-        if (!here.can_cause(next.what)) {
-            continue;
+    std::array<int, upheaval_names.size()> upheavals{};
+    const auto own_seed = seed * 1'000'000 + std::hash<std::string>{}(lock); // each lock gets different faults
+    const auto end = now() + duration;
+    for (std::size_t round = 0; round == 0 || now() + round_length < end; ++round) {
+        const auto start = now();
+        for (const auto& next : plan_faults(own_seed + round, duration, here.workers(), here.servers())) {
+            if (here.can_cause(next.what)) {
+                std::this_thread::sleep_for(start + next.at - now());
+                here.carry_out(next);
+                faults.at(static_cast<std::size_t>(next.what)) += next.begins ? 1 : 0;
+            }
         }
-        std::this_thread::sleep_for(start + next.at - now());
-        here.carry_out(next);
-        faults.at(static_cast<std::size_t>(next.what)) += next.begins ? 1 : 0;
+        std::this_thread::sleep_for(start + std::min(duration, round_length) - now());
+        const auto possible = here.upheavals();
+        const upheaval next = possible[(seed + round) % possible.size()];
+        here.undergo(next, static_cast<int>(round) % here.servers());
+        ++upheavals.at(static_cast<std::size_t>(next));
     }
-    std::this_thread::sleep_for(start + duration - now());
+    std::this_thread::sleep_for(end - now());
     here.end();
 
     const auto history = read_history(here.history());
@@ -70,6 +78,9 @@ bool run(const std::string& lock, std::uint64_t seed, std::chrono::seconds durat
         << " s";
     for (std::size_t i = 0; i < faults.size(); ++i) {
         out << ", " << faults.at(i) << ' ' << fault_names.at(i);
+    }
+    for (std::size_t i = 0; i < upheavals.size(); ++i) {
+        out << ", " << upheavals.at(i) << ' ' << upheaval_names.at(i);
     }
     out << "; " << found.size() << " violations\n";
     for (std::size_t i = 0; i < std::min<std::size_t>(found.size(), 3); ++i) {

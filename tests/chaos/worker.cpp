@@ -17,6 +17,7 @@
 
 #include <atomic>
 #include <csignal>
+#include <mutex>
 #include <optional>
 #include <system_error>
 #include <thread>
@@ -33,9 +34,10 @@ std::atomic<bool> is_over = false;
 /// Lets everybody in, which the checker has to notice.
 struct no_lock {
     bool try_lock_for(std::chrono::microseconds, std::error_code&) {
-        until_ = lease_clock::now() + 1s;
+        lock();
         return true;
     }
+    void lock() { until_ = lease_clock::now() + 1s; }
     void unlock() {}
     void release(std::error_code&) {}
     bool owns_lock() const { return true; }
@@ -69,6 +71,21 @@ bool acquire(Lock& lock, std::chrono::microseconds patience, [[maybe_unused]] di
     return lock.try_lock_for(patience, ec);
 }
 
+std::chrono::microseconds length_of_work(dice& random) {
+    return random.once_in(4) ? random.between(1ms, 2s) : random.between(100us, 20ms);
+}
+
+/// As most programs do: it never asks whether it still has the lock.
+template <class Lock>
+void work_blindly(Lock& lock, const job& its, dice& random, const recorder& log, int thread) try {
+    const std::lock_guard guard{lock};
+    log(what::got, thread, lock.valid_until().time_since_epoch(), is_fenced(its.lock) ? lock.fence() : 0);
+    std::this_thread::sleep_for(length_of_work(random));
+    log(what::releases, thread);
+} catch (const std::system_error&) {
+    log(what::gave_up, thread);
+}
+
 template <class Lock>
 void take_turns(Lock& lock, const job& its, const recorder& log, int thread) {
     dice random{its.seed * 100'000 + static_cast<std::uint64_t>(threads * its.number + thread)};
@@ -76,9 +93,11 @@ void take_turns(Lock& lock, const job& its, const recorder& log, int thread) {
         const auto patience = random.once_in(4) ? random.between(1us, 100ms) : 10s;
         std::error_code ec;
         log(what::asks, thread);
-        if (acquire(lock, patience, random, ec)) {
+        if (lease_of(its.number).how == lease::kind::by_default && thread == 0) {
+            work_blindly(lock, its, random, log, thread);
+        } else if (acquire(lock, patience, random, ec)) {
             log(what::got, thread, lock.valid_until().time_since_epoch(), is_fenced(its.lock) ? lock.fence() : 0);
-            hold(lock, random.once_in(4) ? random.between(1ms, 2s) : random.between(100us, 20ms), log, thread);
+            hold(lock, length_of_work(random), log, thread);
             log(what::releases, thread);
             if (random.once_in(2)) {
                 lock.release(ec);
@@ -116,7 +135,7 @@ distlock::lock_options options_for(const job& its, auto& connection) {
 
 void work(const job& its) {
     std::signal(SIGTERM, [](int) { is_over = true; });
-    const std::string key = "chaos";
+
     if (its.lock == "redlock") {
         distlock::quorum<hiredis_connection> masters{its.servers};
         return in_threads(its, [&] { return distlock::redlock{masters, key, options_for(its, masters)}; });
@@ -137,7 +156,7 @@ void work(const job& its) {
     } else if (its.lock == "semaphore") {
         in_threads(its, [&] { return distlock::semaphore{server, key, permits, options}; });
     } else if (its.lock == "multi_lock") {
-        in_threads(its, [&] { return distlock::multi_lock{server, {key, key + ":2"}, options}; });
+        in_threads(its, [&] { return distlock::multi_lock{server, {key, "chaos:2"}, options}; });
     } else if (its.lock == "process_lock") {
         distlock::process_lock<plain_lock> shared{server, key, options};
         in_threads(its, [&] -> auto& { return shared; });

@@ -12,10 +12,12 @@
 
 namespace chaos {
 
-/// Those named `over_...` are a redis_lock over that transport. `no_lock` lets everybody in.
+/// Those named `over_...` are a redis_lock over that transport. `over_sentinel` and `over_cluster` have one server, and
+/// `over_replicas` and `over_shards` are the same with failovers. `no_lock` lets everybody in.
 inline constexpr auto locks = std::to_array<std::string_view>(
     {"redis_lock", "polling_lock", "read_write_lock", "semaphore", "multi_lock", "process_lock", "recursive_lock",
-     "redlock", "over_tls", "over_sentinel", "over_cluster", "no_lock"});
+     "redlock", "over_tls", "over_sentinel", "over_cluster", "over_replicas", "over_shards", "no_lock"});
+inline constexpr auto key = "chaos";
 inline constexpr int permits = 2; ///< of the semaphore
 inline constexpr int threads = 2; ///< of each worker
 
