@@ -82,6 +82,10 @@ public:
     }
 };
 
+distlock::lock_options lease_for(const options& chosen, command_counter& commands) {
+    return {.ttl = chosen.ttl, .observe = &commands};
+}
+
 /// What all buyers share.
 struct shop {
     const options& chosen;
@@ -102,7 +106,7 @@ struct shop {
     std::atomic<bool> has_broken_off{false}; // a purchase has, so the server's counter may be too high
 
     command_counter commands{};
-    distlock::lock_options lease{.ttl = chosen.ttl, .observe = &commands};
+    distlock::lock_options lease = lease_for(chosen, commands);
     hiredis_connection redis{url, patient};
     waiting_lock one_for_all{redis, lock_key, lease};
     shared_lock shared{one_for_all};
