@@ -111,7 +111,8 @@ public:
             break;
         case fault::cut_clients:
             if (next.begins) {
-                master_at(next.target).connect_admin().kill_clients();
+                distlock::test::admin{master_at(next.target).socket_path(), 1min}
+                    .kill_clients(); // it may wait for its disk
                 for (const auto& each : workers_) {
                     log_about(each.number)(what::away, 0, now());
                 }

@@ -68,7 +68,7 @@ private:
         for (std::size_t count = 1 + world_.random.below(2); count > 0; --count) {
             engine::terms kind = load_.terms_for("u" + std::to_string(users_.size()), world_.random);
             // An owner that has no thread cannot learn that its server has forgotten it.
-            kind.is_watched = kind.is_watched || world_.sky > weather::rough;
+            kind.speaks_while_held = kind.speaks_while_held || world_.sky > weather::rough;
             world_.trace(kind.owner, " in ", home.name, ": room ", kind.room, ", ttl ", kind.ttl.count(),
                          kind.is_renewed ? ", renewed" : "", ", min_hold ", kind.min_hold.count());
             users_.emplace_back(world_, referee_, load_, home, std::move(kind));

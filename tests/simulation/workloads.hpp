@@ -47,7 +47,7 @@ struct workload {
         }
         made.ttl = random.one_of<engine::milliseconds>({600ms, 2s, 5s, longest_lease});
         made.is_renewed = random.happens(0.6);
-        made.is_watched = made.is_renewed || random.happens(0.7);
+        made.speaks_while_held = made.is_renewed || random.happens(0.7);
         made.max_hold = !made.is_renewed ? made.ttl : random.happens(0.2) ? 2 * made.ttl : made.max_hold;
         made.min_hold = has_min_hold ? random.one_of<engine::milliseconds>({0ms, 100ms, longest_min_hold}) : 0ms;
         made.danger_zone = random.happens(0.3) ? made.ttl / 3 : 0ms;

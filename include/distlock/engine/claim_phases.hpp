@@ -27,10 +27,7 @@ inline void claim::count_votes(time_point now) {
             std::find_if(seats_.begin(), seats_.end(), [&](const seat& one) { return !one.holds(now); }) -
             seats_.begin());
     } else if (until <= now) {
-        const bool is_taken = all().any([this](const seat& one) {
-            return one.said == verdict::taken || (one.said == verdict::shared && kind_->room == 1);
-        });
-        lose(is_taken ? loss_reason::taken : loss_reason::expired, now);
+        lose(all().is_taken(kind_->room) ? loss_reason::taken : loss_reason::expired, now);
     } else if (valid_until_ = until; until > before && !is_extending()) {
         tell(news::renewed, now);
     }
@@ -291,10 +288,10 @@ inline void claim::hurry(time_point now) {
 inline time_point claim::judge_release(time_point now) {
     time_point next = never;
     for (seat& each : seats_) {
-        if (each.has_trace && each.open == 0 && each.left_until <= now) { // the lease has done our job
+        if (each.has_trace && each.unanswered == 0 && each.left_until <= now) { // the lease has done our job
             each.has_trace = false;
             each.said = each.said == verdict::none ? verdict::unknown : each.said;
-        } else if (each.has_trace && each.open == 0) {
+        } else if (each.has_trace && each.unanswered == 0) {
             next = std::min(next, each.left_until);
         }
     }
@@ -306,7 +303,7 @@ inline time_point claim::judge_release(time_point now) {
     if (!all().too_many(owes)) {
         close_release();
     }
-    if (is_released() || all().too_many([](const seat& one) { return one.is_hopeless(); })) {
+    if (is_released() || all().is_hopeless()) {
         tell(news::changed, now);
     }
     return next;
@@ -355,10 +352,7 @@ inline release_outcome claim::outcome() const {
         all().enough([&](const seat& one) { return was_ours(one) || one.said == verdict::unknown; })) {
         return release_outcome::unknown;
     }
-    const bool is_taken = all().any([this](const seat& one) {
-        return one.said == verdict::taken || (one.said == verdict::shared && kind_->room == 1);
-    });
-    return is_taken ? release_outcome::taken : release_outcome::expired;
+    return all().is_taken(kind_->room) ? release_outcome::taken : release_outcome::expired;
 }
 
 } // namespace distlock::inline v0_2::engine

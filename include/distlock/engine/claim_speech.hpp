@@ -80,7 +80,7 @@ inline question claim::while_held(const seat& at, time_point now) const {
         next.stays = std::chrono::ceil<milliseconds>(keep_until_ - now);
         return next;
     }
-    if (!kind_->is_watched || renewals_until_ <= now) {
+    if (!kind_->speaks_while_held || renewals_until_ <= now) {
         return {};
     }
     const duration left = std::min<duration>(renewals_until_ - now, kind_->ttl);
@@ -125,7 +125,7 @@ inline void claim::send(seat& at, question asking) {
     at.server->send(
         order, [self = shared_from_this(), asking](const answer& got, time_point now) { self->hear(asking, got, now); },
         asking.sent);
-    ++at.open;
+    ++at.unanswered;
     at.awaits_answer = at.is_past_set = true;
     at.due = never;
     at.asked_at = std::min(at.asked_at, asking.sent);
@@ -133,7 +133,7 @@ inline void claim::send(seat& at, question asking) {
 
 inline void claim::hear(const question& asking, const answer& got, time_point now) {
     seat& at = seats_[asking.seat_index];
-    --at.open;
+    --at.unanswered;
     std::optional<failure> why;
     if (!got) {
         why = got.error();
@@ -325,8 +325,8 @@ inline void claim::called(const link& from, std::size_t index, time_point stamp,
 
 inline void claim::inbox_changed(const link& server, time_point now) {
     for (seat& each : seats_) {
-        if (each.server == &server && (each.said != verdict::ours && (each.has_trace || each.open > 0)) &&
-            phase_ < phase::leaving && asked_.how == manner::in_line) {
+        if (each.server == &server && each.said != verdict::ours && each.owes_release() && phase_ < phase::leaving &&
+            asked_.how == manner::in_line) {
             each.place_until = {}; // a release may have taken us for dead
             each.due = now;
             home_.schedule->set(*this, now);

@@ -48,7 +48,7 @@ struct seat {
     std::shared_ptr<const failure> problem{}; ///< of the last command
     unsigned failures = 0;                    ///< in a row
     unsigned serial = 0;                      ///< of the one command whose answer counts
-    unsigned open = 0;                        ///< commands without an answer
+    unsigned unanswered = 0;                  ///< commands
     unsigned open_cuts = 0;                   ///< that may not have run yet
     verdict said = verdict::none;
     bool awaits_answer = false;
@@ -65,7 +65,7 @@ struct seat {
     bool is_denied() const noexcept { return said >= verdict::gone; }
     bool is_refused() const noexcept { return problem && problem->next == outlook::final; }
     bool is_hopeless() const noexcept { return is_down || is_refused(); }
-    bool owes_release() const noexcept { return has_trace || open > 0; }
+    bool owes_release() const noexcept { return has_trace || unanswered > 0; }
 
     /// A lost connection does not make "busy" untrue while we still have our place.
     bool is_kept_out(time_point now) const noexcept {
@@ -139,6 +139,16 @@ struct tally {
     template <class Which>
     bool too_many(Which which) const {
         return count(which) > spare;
+    }
+
+    bool is_hopeless() const {
+        return too_many([](const seat& one) { return one.is_hopeless(); });
+    }
+    /// True if a seat has met a holder that a lease with this room excludes.
+    bool is_taken(std::int64_t room) const {
+        return any([room](const seat& one) {
+            return one.said == verdict::taken || (one.said == verdict::shared && room == 1);
+        });
     }
 
     /// The first time that too many seats have reached, when each names one.

@@ -26,7 +26,7 @@ struct terms {
     int replicas = 0;
     milliseconds replica_timeout{0};
     bool is_renewed = true;
-    bool is_watched = true; ///< it speaks while it is held, which takes a loop with a thread
+    bool speaks_while_held = true; ///< which takes a loop with a thread
     bool is_fenced = false;
     bool is_observed = false;
 };

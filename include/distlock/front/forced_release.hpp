@@ -3,6 +3,7 @@
 
 #include "distlock/clock.hpp"
 #include "distlock/detail/message.hpp"
+#include "distlock/detail/scope_exit.hpp"
 #include "distlock/engine/client.hpp"
 #include "distlock/front/inspection.hpp"
 #include "distlock/front/limits.hpp"
@@ -36,10 +37,8 @@ public:
         engine::claim::release(client, {std::move(kind), std::string{token}, {}, deadline}, nullptr, true, now, &waits);
         const engine::claim& release = *waits.current;
         const detail::scope_exit afterwards{[&] { waits.current->forget_claimant(); }};
-        waits.waiters_.wait(client.events, held, deadline, [&] {
-            return release.is_released() ||
-                   release.all().too_many([](const engine::seat& one) { return one.is_hopeless(); });
-        });
+        waits.waiters_.wait(client.events, held, deadline,
+                            [&] { return release.is_released() || release.all().is_hopeless(); });
         if (release.all().any([](const engine::seat& one) { return one.said == engine::verdict::ours; }) &&
             release.is_released()) {
             return true;

@@ -51,7 +51,7 @@ struct settings {
                                                                     .replicas = options.replicas,
                                                                     .replica_timeout = options.replica_timeout,
                                                                     .is_renewed = is_renewed,
-                                                                    .is_watched = home->plan.has_thread,
+                                                                    .speaks_while_held = home->plan.has_thread,
                                                                     .is_fenced = options.fenced,
                                                                     .is_observed = observe != nullptr});
         if (has_readers) {

@@ -218,9 +218,7 @@ private:
         return one && one->state() == claim::phase::leaving && !one->is_released();
     }
     /// Through, or not worth waiting for.
-    static bool is_over(const std::shared_ptr<claim>& one) {
-        return !is_open(one) || one->all().too_many([](const engine::seat& each) { return each.is_hopeless(); });
-    }
+    static bool is_over(const std::shared_ptr<claim>& one) { return !is_open(one) || one->all().is_hopeless(); }
 
     void note_outcome() {
         if (lease_ && !is_holding_ && !was_handed_over_) {
