@@ -33,7 +33,7 @@ using namespace std::chrono_literals;
 using asio::ip::tcp;
 
 asio::awaitable<std::string> visit(distlock::asio_pool& redis, std::string customer) {
-    distlock::asio_lock lock{redis, "customer:" + customer, {.ttl = 10s}};
+    distlock::asio_lock lock{redis, "customer:" + customer};
     std::error_code ec;
     const bool is_ours = co_await lock.async_try_lock_for(5s, asio::redirect_error(asio::use_awaitable, ec));
     if (ec) { // the code alone names neither the key nor the server
@@ -49,7 +49,7 @@ asio::awaitable<std::string> visit(distlock::asio_pool& redis, std::string custo
     }
     asio::steady_timer slow{redis.get_executor(), 5ms}; // a database, a payment service, ...
     co_await slow.async_wait(asio::use_awaitable);
-    if (!lock.owns_lock()) { // it took longer than 10 s, and another request may have the customer now
+    if (!lock.owns_lock()) { // the lease is lost, and another request may have the customer now
         co_return "500 Internal Server Error\r\n\r\n";
     }
     if (!(std::ofstream{file} << ++visits << std::flush)) {

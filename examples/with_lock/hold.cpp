@@ -72,7 +72,9 @@ bool is_endless(hiredis_connection& redis, const options& chosen) {
 /// Returns false if another owner has kept the lock. Outlasts outages, unless the server has never answered.
 template <class Lock>
 bool acquire(Lock& lock, hiredis_connection& redis, const options& chosen, const std::stop_token& stop) {
-    const auto first_answer_by = lease_clock::now() + chosen.wait.value_or(patience);
+    // A master may be away for as long as a failover takes.
+    const bool may_fail_over = redis.address().starts_with("master ") || redis.address().starts_with("the cluster ");
+    const auto first_answer_by = lease_clock::now() + chosen.wait.value_or(may_fail_over ? 60s : patience);
     const auto deadline = chosen.wait ? first_answer_by : lease_clock::time_point::max();
     for (bool has_answered = false;;) {
         const auto began = lease_clock::now();
@@ -95,9 +97,11 @@ bool acquire(Lock& lock, hiredis_connection& redis, const options& chosen, const
         has_answered = has_answered || !ec || ec == errc::refused;
         if (ec) {
             // Any other error that comes early, such as a wrong password, is final.
-            const bool is_outage = ec == errc::unreachable ||
-                                   (now - began >= patience && (ec != errc::refused || !is_endless(redis, chosen)));
-            if (!is_outage || now >= (has_answered ? deadline : first_answer_by)) {
+            const auto is_outage = [&] {
+                return ec == errc::unreachable ||
+                       (now - began >= patience && (ec != errc::refused || !is_endless(redis, chosen)));
+            };
+            if (now >= (has_answered ? deadline : first_answer_by) || !is_outage()) {
                 throw std::system_error{ec, "lock " + lock.last_error()};
             }
             std::this_thread::sleep_for(100ms);

@@ -139,11 +139,12 @@ command_line parse(int argc, char** argv) {
                    "Use TLS, and expect this name in the server's certificate\ninstead of the host of the URL")
         ->envname("DISTLOCK_TLS_NAME")
         ->type_name("NAME");
-    auto* const wait = duration_option::add(app, "-w,--wait", chosen.wait, 0ms, 24h * 365,
-                                            "How long to wait for the lock, or for a server that is down;\n0: do not "
-                                            "wait. The default is for ever, through "
-                                            "any outage,\nbut 10 s for a server that has never answered. One "
-                                            "that\nhangs at the start gets 10 s in any case");
+    auto* const wait =
+        duration_option::add(app, "-w,--wait", chosen.wait, 0ms, 24h * 365,
+                             "How long to wait for the lock, or for a server that is down;\n0: do not "
+                             "wait. The default is for ever, through "
+                             "any outage,\nbut 10 s for a server that has never answered (60 s with\nsentinels "
+                             "or a cluster). One that hangs or is not ready\nat the start gets 10 s in any case");
     app.add_flag_callback("-n,--nonblock", [&] { chosen.wait = 0ms; }, "The same as --wait 0")->excludes(wait);
     app.add_option("-E,--conflict-exit-code", chosen.conflict_exit_code,
                    "The exit code when another owner has kept the lock (1)")

@@ -157,7 +157,7 @@ inline endpoint parse_url(std::string_view url) {
             detail::refuse_url(detail::complaint_about_password);
         }
         if (authority.contains(',')) {
-            detail::refuse_url("it names several hosts, and only one is possible here");
+            detail::refuse_url("it names several hosts, which takes redis+cluster:// or redis+sentinel://");
         }
         if (const auto port = authority.rfind(':'); port != authority.npos && !authority.ends_with(']')) {
             constexpr auto bad_port = "the port is not a number from 1 to 65535";
@@ -174,6 +174,11 @@ inline endpoint parse_url(std::string_view url) {
         }
         if (authority.empty()) {
             detail::refuse_url("the host is missing");
+        }
+        // As CLUSTER NODES prints it, host:port would be a login, and the resolver takes a number for an address.
+        if (!out.password.empty() && authority.size() > 1 &&
+            authority.find_first_not_of("0123456789") == authority.npos) {
+            detail::refuse_url("the host is a number: if it is the port of a cluster's bus, leave it and its @ out");
         }
         out.host = detail::percent_decoded(authority);
         // In a list of sentinels it would only show when the others fail.

@@ -19,8 +19,8 @@ enum class release_outcome : std::uint8_t {
     expired,
     /// Another owner has the key, which was left alone.
     taken,
-    /// With an error code: the server has not answered. Without one: the key is not ours any more, but a lost answer hides
-    /// whether it still was.
+    /// The server has not answered, so the key may still be taken; release(ec) sets an error code for that. Or the key is
+    /// not ours any more, but a lost answer hides whether it still was.
     unknown,
 };
 

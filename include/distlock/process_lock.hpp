@@ -11,6 +11,7 @@
 #include "distlock/front/wrapper.hpp"
 #include "distlock/lock_options.hpp"
 #include "distlock/outcome.hpp"
+#include "distlock/redis_lock.hpp"
 
 #include <algorithm>
 #include <chrono>
@@ -201,5 +202,10 @@ private:
 
     detail::duration longest_run_{};
 };
+
+/// With a connection and a key, it wraps a redis_lock.
+template <connection Conn>
+process_lock(Conn&, const front::key_argument&, const lock_options& = {}, pass_options = {})
+    -> process_lock<redis_lock<Conn>>;
 
 } // namespace distlock::inline v0_2

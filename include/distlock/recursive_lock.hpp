@@ -9,6 +9,7 @@
 #include "distlock/front/wrapper.hpp"
 #include "distlock/lock_options.hpp"
 #include "distlock/outcome.hpp"
+#include "distlock/redis_lock.hpp"
 
 #include <atomic>
 #include <concepts>
@@ -157,5 +158,9 @@ private:
                                                                  : std::optional<release_outcome>{};
     }
 };
+
+/// With a connection and a key, it wraps a redis_lock.
+template <connection Conn>
+recursive_lock(Conn&, const front::key_argument&, const lock_options& = {}) -> recursive_lock<redis_lock<Conn>>;
 
 } // namespace distlock::inline v0_2

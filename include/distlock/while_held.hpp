@@ -20,7 +20,7 @@ namespace distlock::inline v0_2 {
 ///     distlock::while_held(leader, stop, [](std::stop_token stop) { while (!stop.stop_requested()) { lead(); } });
 ///
 /// The token that `work` gets is stopped when `stop` is, and when the lease is lost. The lease is renewed even if the lock
-/// has a `ttl`. Once the connection has reached its server, the wait outlasts any outage.
+/// has a `ttl`. Once the connection has reached its server, the wait outlasts any outage, but not a refusal such as OOM.
 ///
 /// Returns true if `work` has run, and the lock was ours until it was done. Returns false after a stop before that, and
 /// after a loss. Throws what lock() and `work` throw, and errc::invalid_argument if the lease cannot be renewed.

@@ -162,6 +162,16 @@ TEST_F(Asio, ReportsErrorsWithTheirText) {
         EXPECT_EQ(std::error_code{ec}, errc::unreachable);
         EXPECT_TRUE(unreachable.last_error().contains("\"k\" at "));
 
+        redis.command({"LPUSH", "list", "x"});
+        asio_lock on_data{ours, "list"};
+        std::string thrown;
+        try {
+            co_await while_held(on_data, pause(0ms));
+        } catch (const std::exception& error) {
+            thrown = error.what();
+        }
+        EXPECT_TRUE(thrown.contains("WRONGTYPE")) << thrown;
+
         asio_lock lock{ours, "k"};
         EXPECT_EQ(co_await lock.async_release(into(ec)), release_outcome::unknown);
         EXPECT_EQ(std::error_code{ec}, errc::not_held);
@@ -386,6 +396,11 @@ TEST_F(Asio, WhileHeldSaysFalseAfterALoss) {
     run(io, [&]() -> routine {
         EXPECT_FALSE(co_await while_held(lock, loses(true)));
         EXPECT_FALSE(co_await while_held(lock, loses(false))); // only the release finds out
+        const auto unlocks = [&]() -> routine {
+            lock.unlock();
+            co_await pause(1ms);
+        };
+        EXPECT_FALSE(co_await while_held(lock, unlocks()));
     });
 }
 
@@ -489,7 +504,7 @@ routine uses_all_locks(asio_pool& pool) {
     asio_read_write_lock second{pool, "rw"};
     co_await reader.async_lock_shared();
     EXPECT_FALSE(co_await second.async_try_lock());
-    EXPECT_TRUE(co_await second.async_try_lock_shared_for(patience));
+    EXPECT_TRUE(co_await second.async_try_lock_shared());
 
     asio_semaphore one{pool, "permits", 2};
     asio_semaphore two{pool, "permits", 2};

@@ -128,6 +128,18 @@ TEST_F(TheServerRestartsWithItsData, AndLockWaitsForIt) {
     EXPECT_NO_THROW(locking.get());
 }
 
+TEST_F(TheServerRestartsWithItsData, AndAScriptWaitsForItAndRunsOnce) {
+    redis_lock lock{mine, "k"};
+    const std::lock_guard guard{lock};
+    std::future<reply> running;
+    restart(server, [&] {
+        EXPECT_TRUE(fails_with(errc::unreachable, [&] { return redis_lock{mine, "other"}.try_lock(); }));
+        running = in_background([&] { return lock.eval_if_held("return redis.call('incr', KEYS[1])", {"balance"}); });
+        EXPECT_FALSE(is_done(running, 300ms));
+    });
+    EXPECT_EQ(running.get(), reply::integer(1));
+}
+
 TEST_F(TheServerRestartsWithItsData, AndLoadsForLongerThanAStandbysGiveUpAfter) {
     expect_all_to_outlast(3s, {.give_up_after = 1s});
 }

@@ -134,6 +134,29 @@ TEST_F(Cluster, LocksWorkWhileASlotIsHalfMoved) {
     EXPECT_EQ(at_target.keys("b").size(), 1U);
 }
 
+TEST_F(Cluster, AReaderIsNotShownAsGoneWhileItsSlotMoves) {
+    read_write_lock catalogue{mine, "b"};
+    const std::shared_lock reading{catalogue};
+    begin_to_move();
+    auto seen = in_background([&] { return inspect(theirs, "b"); });
+    EXPECT_FALSE(is_done(seen, 300ms));
+    nodes.migrate(slot, 0, 1);
+    EXPECT_EQ(seen.get().value().holders.size(), 1U);
+}
+
+TEST_F(Cluster, ErrorsNameTheNodeThatIsDeadAndTheUrlThatWouldListAll) {
+    pool one_node{nodes.urls()[1]};
+    std::error_code ec;
+    std::string why;
+    EXPECT_TRUE(list_locks(one_node, "*", ec, &why).empty());
+    EXPECT_TRUE(why.contains("redis+cluster://")) << why;
+
+    redis_lock lock{mine, "c"};
+    nodes.node(1).kill9();
+    EXPECT_FALSE(lock.try_lock(ec));
+    EXPECT_TRUE(lock.last_error().contains(std::to_string(nodes.node(1).port()))) << lock.last_error();
+}
+
 TEST_F(Cluster, ASlotMovesUnderABusyFencedLock) {
     section inside;
     std::atomic<std::uint64_t> last = 0;

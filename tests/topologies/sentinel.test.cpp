@@ -84,6 +84,12 @@ TEST_F(Sentinel, TheMasterCrashesAndEveryLockFollows) {
     EXPECT_GT(waiter.get(), fence);
 }
 
+TEST_F(Sentinel, AStandbyThatStartsWhileTheMasterIsDeadWaitsForTheNextOne) {
+    master.kill9();
+    redis_lock standby{*mine, "k", {.give_up_after = 600ms}};
+    EXPECT_TRUE(while_held(standby, {}, [](const std::stop_token&) {}));
+}
+
 TEST_F(Sentinel, TheNewMasterLacksALockAndItsOwnerStaysAlone) {
     ASSERT_TRUE(gets(*theirs, "warm-up"));
     cut_replication(at_master, at_replica);

@@ -73,6 +73,8 @@ TEST(Urls, MistakesAreNamedAndPasswordsAreNot) {
     EXPECT_TRUE(is_refused("redis://", "host is missing"));
     EXPECT_TRUE(is_refused("redis+ring://h", "sentinel:// or cluster://"));
     EXPECT_TRUE(is_refused("redis://a,b", "several hosts"));
+    EXPECT_TRUE(is_refused("redis+cluster://a:7000@17000", "cluster's bus"));
+    EXPECT_TRUE(is_refused("redis+cluster://a:1,redis://b:2", "only once"));
     EXPECT_TRUE(is_refused("redis://h?pasword=secret", "unknown"));
     EXPECT_TRUE(is_refused("redis://h?sentinel_password=secret", "does not fit its scheme"));
     EXPECT_TRUE(is_refused("redis://h?connections=0", "from 1 on"));

@@ -122,7 +122,8 @@ public:
     /// Just before the handler runs: what it is told, which must not be a lease that the program has let go since.
     std::error_code report(operation& one) {
         if (!to_executor->is_here()) {
-            return errc::cancelled;
+            last_error = "the pool was made before a fork(): the child has to make its own";
+            return one.is_aborted ? errc::invalid_argument : errc::cancelled; // started here, or by the parent
         }
         const auto held = client_.events.enter();
         one.is_reported = true;
@@ -238,8 +239,9 @@ private:
                 return end<bool>(one, lock_.refusal(errc::invalid_argument, complaint));
             }
             if (is_owned()) {
-                return end<bool>(one, lock_.refusal(std::make_error_code(std::errc::resource_deadlock_would_occur),
-                                                    "this object already owns the lock"));
+                return end<bool>(
+                    one, lock_.refusal(std::make_error_code(std::errc::resource_deadlock_would_occur),
+                                       "this object already owns the lock: give each coroutine one of its own"));
             }
             give_back(); // a lease that is lost
             begin_wait(lock_.terms_for(wanted.shares, wanted.is_for_long), request_for(wanted, detail::nobody));

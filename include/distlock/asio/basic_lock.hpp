@@ -14,7 +14,7 @@
 
 namespace distlock::inline v0_2::front {
 
-/// The members of every lock for Asio. They are those of the blocking locks, with `async_` in front.
+/// The members of every lock for Asio. An object is one owner, and no mutex: give each coroutine its own.
 ///
 /// Each operation takes a completion token as its last argument. Without one you can `co_await` it. The first argument
 /// of its handler is an error_code, and last_error() returns the text for it. If an operation is cancelled, or the lock

@@ -35,8 +35,8 @@ struct when_done_or_lost {
 /// and returns false. Throws what async_lock() throws, and what `work` throws unless the lease is lost. While it runs,
 /// a second call with the same lock object throws std::errc::resource_deadlock_would_occur.
 ///
-/// If several threads run the io_context, call it on a strand. To step down from outside, cancel the caller: after an
-/// unlock(), `work` would run on.
+/// If several threads run the io_context, call it on a strand. To step down from outside, cancel the caller: if the lock
+/// is unlocked or destroyed, `work` runs on, and the result is false.
 template <std::derived_from<front::basic_asio_lock> Lock>
 detail::net::awaitable<bool> while_held(Lock& lock, detail::net::awaitable<void> work) {
     namespace net = detail::net;
@@ -50,8 +50,13 @@ detail::net::awaitable<bool> while_held(Lock& lock, detail::net::awaitable<void>
                                         ": another call is still using this lock object"};
     }
     const detail::scope_exit leave{[&] { agent->is_in_while_held = false; }};
-    co_await front::initiate<>(agent, net::use_awaitable,
+    detail::net_error failed;
+    co_await front::initiate<>(agent, net::redirect_error(net::use_awaitable, failed),
                                [] { return task{task::kind::acquire, {.is_for_long = true}}; });
+    if (failed) {
+        throw detail::net_exception{failed,
+                                    failed == net::error::operation_aborted ? "lock" : "lock " + agent->last_error};
+    }
     const detail::scope_exit unlock{[&] { agent->unlock(); }};
     if (!agent->facts().is_owned) {
         co_return false;
@@ -67,6 +72,9 @@ detail::net::awaitable<bool> while_held(Lock& lock, detail::net::awaitable<void>
     }
     if (thrown) {
         std::rethrow_exception(thrown);
+    }
+    if (!agent->facts().is_owned) {
+        co_return false;
     }
     if (const auto state = co_await net::this_coro::cancellation_state;
         state.cancelled() != net::cancellation_type::none) {

@@ -42,8 +42,9 @@ public:
     /// the release until it is through.
     void unlock() noexcept;
 
-    /// As unlock(), but waits for the answer: was the lock still ours? Without an answer it returns `unknown`, sets `ec`,
-    /// and may be called again. Fails with errc::not_held if there is nothing to release, or with errc::refused.
+    /// As unlock(), but waits for the answer: was the lock still ours? If none comes, or the server refuses
+    /// connections, it returns `unknown` and sets `ec`; the release goes on in the background, and it may be called again.
+    /// Fails with errc::not_held if there is nothing to release, or with errc::refused.
     /// @{
     release_outcome release() {
         const auto got = release_lease();
@@ -100,7 +101,7 @@ public:
 
     /// Runs a Lua script if the server finds that we hold the lock, in one atomic step, and returns its reply, which may
     /// be an error. `keys` and `args` become its KEYS and ARGV. Fails with errc::not_held if the lease is over. It is never
-    /// repeated: after errc::unknown_outcome it may have run, or may still run while we hold the lock.
+    /// sent twice: after errc::unknown_outcome it may have run, or may still run while we hold the lock.
     /// @{
     reply eval_if_held(std::string_view script, const std::vector<std::string_view>& keys = {},
                        const std::vector<std::string_view>& args = {}) {

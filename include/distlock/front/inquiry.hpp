@@ -25,9 +25,7 @@ struct query {
     /// Never an error reply.
     engine::answer got = std::unexpected{engine::failure{errc::unknown_outcome, "no reply in time"}};
 
-    bool is_worth_repeating() const noexcept {
-        return !got && got.error().next == engine::outlook::passes && !protocol::refuses_side_keys(got.error().reason);
-    }
+    bool is_worth_repeating() const noexcept { return !got && got.error().next == engine::outlook::passes; }
 };
 
 /// Sends queries all at once, and repeats those whose failure may pass, for ten seconds at most.

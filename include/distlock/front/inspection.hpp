@@ -68,9 +68,10 @@ private:
         return made;
     }
 
-    /// If side keys are refused, it is asked again without the counter, and then without any.
+    /// If side keys are refused for good, it is asked again without the counter, and then without any.
     static bool does_with_fewer_keys(query& one) {
-        if (one.got || one.words[0] == "1" || !protocol::refuses_side_keys(one.got.error().reason)) {
+        if (one.got || one.is_worth_repeating() || one.words[0] == "1" ||
+            !protocol::refuses_side_keys(one.got.error().reason)) {
             return false;
         }
         const int kept = one.words[0] == "5" ? 4 : 1;
@@ -143,6 +144,10 @@ private:
         }
         if (!page[0].got) {
             return std::unexpected{page[0].got.error()};
+        }
+        if (value.token == protocol::shared_value && page[0].words[0] == "1") {
+            return std::unexpected{
+                engine::failure{errc::refused, "readers or permits hold it, and this user may not read who"}};
         }
         if (value.token == protocol::shared_value) {
             settle_sharers(info);

@@ -94,9 +94,8 @@ inline std::string_view complaint_about(const recipe& kind, const lock_options& 
             return complaint;
         }
         if (!protocol::has_side_keys(key) && (options.fenced || kind.has_readers || kind.permits > 1)) {
-            return options.fenced
-                       ? "the key has a '}' but no hash tag, so no side key for the fence hashes with it"
-                       : "the key has a '}' but no hash tag, so no side key for the waiting line hashes with it";
+            return "the key has a '}' but no hash tag, which fencing, readers and permits cannot use: remove the '}', "
+                   "or let it close a hash tag";
         }
     }
     if (kind.permits < 1 || kind.permits > 1'000'000'000) {

@@ -45,6 +45,9 @@ public:
                     return std::unexpected{each.got ? engine::failure{errc::protocol, "unexpected reply"}
                                                     : each.got.error()};
                 }
+            } else if (is_first && is_one_shard_of_several(*each.server)) {
+                return std::unexpected{engine::failure{
+                    errc::refused, "this node has only a part of a cluster: begin the URL with redis+cluster://"}};
             } else if (!is_first || !spread(each)) {
                 take(each, keys);
             }
@@ -55,6 +58,15 @@ public:
     }
 
 private:
+    bool is_one_shard_of_several(engine::link& server) {
+        if (const auto held = client_.events.enter(); server.key_for_each_server() != std::vector{std::string{}}) {
+            return false;
+        }
+        std::vector<query> slots{{&server, {}, {"CLUSTER", "SLOTS"}}};
+        inquiry::run(client_, slots, 0);
+        return slots[0].got && slots[0].got->elements().size() > 1;
+    }
+
     /// A cluster only knows its masters once it has answered. Then the scan begins anew at each of them.
     bool spread(const query& answered) {
         const auto held = client_.events.enter();

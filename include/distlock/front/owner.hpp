@@ -160,13 +160,18 @@ public:
         }
         const protocol::guarded_script guarded{script, ours->kind().keys, ours->kind().room > 1, ours->token(), keys,
                                                args};
-        ours->count_open_script(1);
-        auto got = client_.call(held, *client_.links.front(),
-                                {.key = lock_.key(), .words = guarded.all(), .deadline = patience()});
-        if (got && got->is_error() && protocol::is_from_a_proxy(got->text())) {
-            got = std::unexpected{engine::failure::from_reply(got->text())};
+        const engine::command order{.key = lock_.key(), .words = guarded.all(), .deadline = patience()};
+        auto got = run_script(held, *ours, order);
+        // What has surely not run can be sent again.
+        for (detail::milliseconds pause{1};
+             !got && !got.error().may_have_run && got.error().next != engine::outlook::final;
+             pause = std::min(2 * pause, detail::milliseconds{250})) {
+            wait(held, std::min(lease_clock::now() + pause, order.deadline), [] { return false; });
+            if (!ours->is_owned(lease_clock::now()) || lease_clock::now() >= order.deadline) {
+                break;
+            }
+            got = run_script(held, *ours, order);
         }
-        ours->count_open_script(got || !got.error().may_have_run ? -1 : 0);
         if (!got) {
             return finish<reply>(held, lock_.refusal(got.error(), ours->token()));
         }
@@ -314,6 +319,18 @@ private:
         decision got = end_wait();
         got.value_or(false) ? alarm_.begin_lease() : settle(held);
         leave(held);
+        return got;
+    }
+
+    // ---- holding
+
+    engine::answer run_script(guard& held, claim& ours, const engine::command& order) {
+        ours.count_open_script(1);
+        auto got = client_.call(held, *client_.links.front(), order);
+        if (got && got->is_error() && protocol::is_from_a_proxy(got->text())) {
+            got = std::unexpected{engine::failure::from_reply(got->text())};
+        }
+        ours.count_open_script(got || !got.error().may_have_run ? -1 : 0);
         return got;
     }
 

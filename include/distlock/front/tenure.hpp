@@ -156,7 +156,7 @@ public:
         if (ours.has_outcome) {
             return ours.lease->outcome();
         }
-        return lock_.refusal(errc::not_held, "the lock is not held");
+        return lock_.refusal(errc::not_held, "there is nothing to release");
     }
 
     release_outcome last_outcome() {

@@ -135,7 +135,9 @@ private:
         if (way.has_detour && way.is_clear()) {
             resume(now);
         }
-        if (!target) {
+        if (!got) {
+            one->order.then(from.link->with_address(got), now);
+        } else if (!target) {
             one->order.then(got, now);
         } else if (!follows) {
             one->order.then(std::unexpected{engine::failure{errc::unreachable, "the nodes disagree about the slot"}},

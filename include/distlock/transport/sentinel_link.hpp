@@ -38,7 +38,10 @@ public:
             return;
         }
         master_->send(
-            what, [this, then = std::move(then)](const engine::answer& got, time_point at) { hear(got, then, at); },
+            what,
+            [this, then = std::move(then)](const engine::answer& got, time_point at) {
+                got ? hear(got, then, at) : hear(master_->with_address(got), then, at);
+            },
             now);
     }
 
@@ -49,7 +52,8 @@ public:
         return master_ ? master_->owners_only_until(key) : time_point{};
     }
     time_point heard_at(std::string_view key) const override {
-        return master_ ? master_->heard_at(key) : watch_.latest([](const informant& each) { return each.heard_at(); });
+        return master_ ? std::max(master_->heard_at(key), found_at_)
+                       : watch_.latest([](const informant& each) { return each.heard_at(); });
     }
     time_point silent_since(std::string_view key, time_point now) const override {
         if (!master_) {

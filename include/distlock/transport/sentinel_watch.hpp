@@ -125,7 +125,10 @@ private:
             has_word_ = true;
             above_.heard(one.last, now);
         } else {
-            informant::keep_better(failure_, got ? ignorance_of(one) : got.error());
+            auto why = got ? ignorance_of(one) : got.error();
+            why.reason +=
+                why.reason.contains("NOAUTH") ? " (a sentinel's login is ?sentinel_password= in the URL)" : "";
+            informant::keep_better(failure_, why);
         }
         if (!is_in_round_) {
             return;

@@ -30,8 +30,9 @@ struct server_info {
         if (!is_replica && !is_loading) {
             return std::nullopt;
         }
-        return engine::failure{errc::refused, is_replica ? "READONLY the server is a replica"
-                                                         : "LOADING the server is loading its data"};
+        return engine::failure{errc::refused,
+                               is_replica ? "READONLY the server is a replica: name its master, or the sentinels"
+                                          : "LOADING the server is loading its data"};
     }
 
     std::string run_id;

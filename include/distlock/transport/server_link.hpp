@@ -59,6 +59,14 @@ public:
     std::string_view identity() const override { return identity_; }
     std::string address() const override { return to_.server().address(); }
 
+    /// For a link above this one, whose own address does not tell which server has not answered.
+    engine::answer with_address(engine::answer got) const {
+        if (!got && got.error().code != errc::refused) {
+            got.error().reason.insert(0, address() + ": ");
+        }
+        return got;
+    }
+
     /// For a master that moves. The commands that are under way fail, and later ones go to `other`.
     void point_to(endpoint other) {
         to_.point_to(std::move(other));

@@ -29,6 +29,9 @@ public:
         rest.remove_prefix(authority.size());
         const std::string login{authority.substr(0, authority.rfind('@') + 1)};
         const auto hosts = authority.substr(login.size());
+        if (kind != topology::one_server && rest.starts_with("//")) {
+            detail::refuse_url("write the scheme only once, before the first host");
+        }
         if (rest.contains('@')) {
             check_password(hosts);
         }
