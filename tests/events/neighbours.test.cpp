@@ -82,6 +82,22 @@ TEST_F(AUser, WithoutTheRightsForTheLineTakesTurns) {
     }
 }
 
+TEST_F(AUser, ThatHasHadToPassItsOwnPlaceDoesNotHandTheLockToIt) {
+    redis.set("k", "another", 60s);
+    redis_lock lock{mine, "k"};
+    auto locking = in_background([&] { lock.lock(); });
+    EXPECT_TRUE(line_has(1));
+    redis.command({"ACL", "SETUSER", "default", "-zadd"});
+    EXPECT_TRUE(eventually([&] { return !redis.command({"ACL", "LOG"}).elements().empty(); }));
+    redis.del("k");
+    locking.get();
+    redis.command({"ACL", "SETUSER", "default", "+zadd"});
+    redis_lock heir{theirs, "k"};
+    ASSERT_TRUE(heir.adopt(lock.detach()));
+    EXPECT_EQ(heir.release(), release_outcome::released);
+    EXPECT_FALSE(redis.exists("k"));
+}
+
 TEST_F(AUser, WithoutTheRightToTheKeyIsToldSo) {
     allow("~orders:*" + for_a_lease);
     redis_lock lock{one, "payments:1"};

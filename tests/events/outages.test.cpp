@@ -141,12 +141,23 @@ TEST_F(TheServerRestartsWithItsData, AndAScriptWaitsForItAndRunsOnce) {
 }
 
 TEST_F(TheServerRestartsWithItsData, AndLoadsForLongerThanAStandbysGiveUpAfter) {
+    if (is_redis_6()) {
+        GTEST_SKIP() << "it cannot be made to answer while it loads so little";
+    }
     expect_all_to_outlast(3s, {.give_up_after = 1s});
 }
 
-TEST_F(TheServerRestartsWithItsData, SlowAndLoadsForFifteenSeconds) { expect_all_to_outlast(15s, {}); }
+TEST_F(TheServerRestartsWithItsData, SlowAndLoadsForFifteenSeconds) {
+    if (is_redis_6()) {
+        GTEST_SKIP() << "it cannot be made to answer while it loads so little";
+    }
+    expect_all_to_outlast(15s, {});
+}
 
 TEST_F(TheServerRestartsWithItsData, AndLockGivesUpIfItLoadsForTooLong) {
+    if (is_redis_6()) {
+        GTEST_SKIP() << "it cannot be made to answer while it loads so little";
+    }
     redis_server slow{loading_for(4s)};
     fill(slow);
     pool conn{slow.url_unix()};

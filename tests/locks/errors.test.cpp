@@ -200,6 +200,9 @@ TEST_F(ARefusal, OfTheLoginIsFinal) {
 }
 
 TEST_F(ARefusal, ThatPassesIsRiddenOut) {
+    if (is_redis_6()) {
+        GTEST_SKIP() << "its scripts ignore min-replicas-to-write";
+    }
     redis.command({"CONFIG", "SET", "min-replicas-to-write", "1"});
     redis_lock impatient{mine, "k", {.give_up_after = 300ms}};
     EXPECT_TRUE(fails_with(errc::refused, "NOREPLICAS", [&] { return impatient.try_lock(); }));
@@ -210,6 +213,9 @@ TEST_F(ARefusal, ThatPassesIsRiddenOut) {
 }
 
 TEST_F(ARefusal, OfAReleaseIsRepeated) {
+    if (is_redis_6()) {
+        GTEST_SKIP() << "its scripts ignore min-replicas-to-write";
+    }
     redis_lock lock{mine, "k"};
     lock.lock();
     redis.command({"CONFIG", "SET", "min-replicas-to-write", "1"});

@@ -172,6 +172,7 @@ protected:
     explicit lock_test(redis_server_options options = {})
         : server{std::move(options)} {}
 
+    bool is_redis_6() { return redis.info("redis_version").starts_with("6."); }
     bool line_has(std::int64_t places) {
         return eventually([&] { return waiting(redis) == places; });
     }

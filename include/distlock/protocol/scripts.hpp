@@ -252,11 +252,14 @@ elseif not ours and line then
   has_moved = first() == token
   leave(token)
 end
--- Whatever is wrong with the line, the lock is released.
-if line then pcall(admit, has_moved) end
+-- Whatever is wrong with the line, the lock is released. An owner that has come in by `take` may still have a place.
+if line then pcall(function()
+  if outcome == 1 and call('zscore', line, token) then leave(token) end
+  admit(has_moved)
+end) end
 return outcome
 )"};
-inline constexpr script release{release_text.text(), "e3bda401656b4b49172101ac6c898fd5f4c5045c"};
+inline constexpr script release{release_text.text(), "647dd165debf561ca23a351c0d6862f159d679ac"};
 
 /// How many sharers, and how many waiters, `holder` looks at in one step. Their tokens fit into a reply of 64 KiB.
 inline constexpr std::int64_t holder_page = 75;
