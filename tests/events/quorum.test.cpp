@@ -51,6 +51,17 @@ TEST_F(AMinorityOfAQuorum, IsSlow) {
     EXPECT_TRUE(eventually([&] { return !servers[0].connect_admin().exists("k"); }));
 }
 
+TEST_F(AMinorityOfAQuorum, IsSlowWhenTheProgramEnds) {
+    {
+        quorum<hiredis_connection> ending{urls()};
+        redlock lock{ending, "k"};
+        const std::lock_guard guard{lock};
+        ASSERT_TRUE(is_everywhere("k", lock.token()));
+        servers[0].connect_admin().command({"CLIENT", "PAUSE", "200", "WRITE"});
+    }
+    EXPECT_TRUE(eventually([&] { return !servers[0].connect_admin().exists("k"); }));
+}
+
 TEST_F(AMinorityOfAQuorum, DiesWhileTheLockIsHeld) {
     redlock lock{mine, "k"};
     lock.lock();

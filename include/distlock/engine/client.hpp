@@ -41,7 +41,9 @@ public:
 
     /// Gives the last releases a second. What is left then ends with its lease.
     ~client() {
-        wait_for_releases(lease_clock::now() + std::chrono::seconds{1});
+        const auto deadline = lease_clock::now() + std::chrono::seconds{1};
+        wait_for_releases(deadline);
+        wait_for_slow_masters(deadline);
         events.stop();
         links.clear();
     }
@@ -88,6 +90,20 @@ public:
     detail::workers callbacks{16};
 
 private:
+    /// A release is through with a majority. But a master that finds its socket closed may drop what it has not read yet.
+    void wait_for_slow_masters(time_point deadline) {
+        const auto are_through = [this] {
+            return std::none_of(claims.begin(), claims.end(), [](const auto& entry) {
+                const tally seats = entry.second->all();
+                return seats.spare > 0 && seats.any([](const seat& one) { return one.owes_release() && !one.problem; });
+            });
+        };
+        auto held = events.enter();
+        while (!are_through() && lease_clock::now() < deadline) {
+            flushers_.wait(events, held, lease_clock::now() + milliseconds{1}, are_through);
+        }
+    }
+
     void random_octets(std::span<std::byte> out) override { lease_clock::random_octets(out); }
     std::chrono::system_clock::time_point time_of_day() override { return std::chrono::system_clock::now(); }
     void released() override { flushers_.wake(events); }
