@@ -73,6 +73,7 @@ std::basic_ostream<Char, Traits>& operator<<(std::basic_ostream<Char, Traits>& o
 template <class Outcome, class Char>
     requires std::same_as<Char, char> &&
              (std::same_as<Outcome, distlock::release_outcome> || std::same_as<Outcome, distlock::loss_reason>)
+// NOLINTNEXTLINE(bugprone-std-namespace-modification): it is for our two types only
 struct std::formatter<Outcome, Char> : std::formatter<const Char*, Char> {
     template <class Context>
     auto format(Outcome outcome, Context& out) const {

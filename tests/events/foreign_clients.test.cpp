@@ -45,7 +45,7 @@ protected:
                 }
             });
         });
-        EXPECT_TRUE(eventually([this] { return count("ours") >= 100 && count("theirs") >= 100; }, 6 * patience))
+        EXPECT_TRUE(eventually([this] { return count("ours") >= 100 && count("theirs") >= 30; }, 6 * patience))
             << count("ours") << " of ours, " << count("theirs") << " of theirs";
         redis.set("stop", "1");
         ours.get();

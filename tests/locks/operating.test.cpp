@@ -94,6 +94,7 @@ TEST_F(Operating, InspectGivesAllOfManySharersAndWaitersWithLongLabels) {
         EXPECT_EQ(owners_of(info.value().waiters), names(160, label));
     }
     permits.clear();
+    waits.get();
 }
 
 TEST_F(Operating, AMinHoldHasNoHolder) {

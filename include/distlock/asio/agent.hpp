@@ -391,7 +391,7 @@ private:
     };
 
     template <class Event, class... Arguments>
-    void tell(Event event, Arguments... arguments) {
+    void tell(Event event, const Arguments&... arguments) {
         if (lock_.observe != nullptr && to_executor->is_open()) {
             ++notices_;
             to_executor->send(std::make_shared<notice>(shared_from_this(),

@@ -23,7 +23,7 @@ inline constexpr std::size_t token_digits = 32;
 inline void append_hex(std::string& out, std::span<const std::byte> octets) {
     constexpr std::string_view digits = "0123456789abcdef";
     out.resize(out.size() + 2 * octets.size());
-    char* at = out.data() + out.size() - 2 * octets.size();
+    auto at = out.end() - 2 * std::ssize(octets);
     for (const std::byte each : octets) {
         *at++ = digits[std::to_integer<std::size_t>(each >> 4)];
         *at++ = digits[std::to_integer<std::size_t>(each & std::byte{0xf})];

@@ -94,8 +94,8 @@ private:
     void wait_for_slow_masters(time_point deadline) {
         const auto are_through = [this] {
             return std::none_of(claims.begin(), claims.end(), [](const auto& entry) {
-                const tally seats = entry.second->all();
-                return seats.spare > 0 && seats.any([](const seat& one) { return one.owes_release() && !one.problem; });
+                const tally its = entry.second->all();
+                return its.spare > 0 && its.any([](const seat& one) { return one.owes_release() && !one.problem; });
             });
         };
         auto held = events.enter();

@@ -16,6 +16,7 @@
 #include <expected>
 #include <iterator>
 #include <optional>
+#include <set>
 #include <span>
 #include <string>
 #include <string_view>
@@ -64,7 +65,7 @@ private:
         if (!names.line.empty()) {
             made.words = {"5", key, names.sharers, names.line, names.places, names.counter};
         }
-        made.words.insert(made.words.end(), {"0", only_locks ? "1" : "0"});
+        made.words.insert(made.words.end(), {"-inf", "-inf", only_locks ? "1" : "0"});
         return made;
     }
 
@@ -75,7 +76,7 @@ private:
             return false;
         }
         const int kept = one.words[0] == "5" ? 4 : 1;
-        one.words.erase(one.words.begin() + 1 + kept, one.words.end() - 2);
+        one.words.erase(one.words.begin() + 1 + kept, one.words.end() - 3);
         one.words[0] = std::to_string(kept);
         one.got = query{}.got;
         return true;
@@ -125,20 +126,26 @@ private:
                        .key = first.key,
                        .fence = static_cast<std::uint64_t>(head[2].as_integer())};
         std::vector<query> page{std::move(first)};
-        for (std::int64_t skip = protocol::holder_page; page[0].got && fits(*page[0].got);
-             skip += protocol::holder_page) {
+        for (std::set<std::string> seen; page[0].got && fits(*page[0].got);) {
             const auto& parts = page[0].got->elements();
+            const auto add = [&seen](std::vector<party>& to, const reply& token, std::int64_t left) {
+                if (seen.insert(token.text()).second) {
+                    to.push_back(party_of(token.text(), left));
+                }
+            };
             const auto& sharers = parts[4].elements();
             for (std::size_t i = 0; i < sharers.size(); i += 2) {
-                info.holders.push_back(party_of(sharers[i].text(), sharers[i + 1].as_integer()));
+                add(info.holders, sharers[i], sharers[i + 1].as_integer());
             }
             for (const auto& each : parts[5].elements()) {
-                info.waiters.push_back(party_of(each.text(), -1));
+                add(info.waiters, each, -1);
             }
-            if (!parts[3].is_integer(1)) {
+            const auto& next = parts[3].elements();
+            if (next.size() != 2) {
                 break;
             }
-            page[0].words.end()[-2] = std::to_string(skip);
+            page[0].words.end()[-3] = next[0].text();
+            page[0].words.end()[-2] = next[1].text();
             page[0].got = query{}.got;
             inquiry::run(client, page, 0);
         }
@@ -157,7 +164,7 @@ private:
         return info;
     }
 
-    /// They come by the ends of their leases. One that has been renewed between two pages comes twice.
+    /// They come by the ends of their leases.
     static void settle_sharers(lock_info& info) {
         auto& all = info.holders;
         info.token = all.empty() ? std::string{protocol::released_value} : all.back().token;
@@ -165,9 +172,6 @@ private:
         std::sort(all.begin(), all.end(), [](const party& left, const party& right) {
             return left.since != right.since ? left.since < right.since : left.token < right.token;
         });
-        all.erase(std::unique(all.begin(), all.end(),
-                              [](const party& left, const party& right) { return left.token == right.token; }),
-                  all.end());
     }
 };
 

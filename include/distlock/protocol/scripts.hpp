@@ -261,14 +261,13 @@ return outcome
 )"};
 inline constexpr script release{release_text.text(), "647dd165debf561ca23a351c0d6862f159d679ac"};
 
-/// How many sharers, and how many waiters, `holder` looks at in one step. Their tokens fit into a reply of 64 KiB.
-inline constexpr std::int64_t holder_page = 75;
-
-/// Changes nothing. KEYS: as for `ask`, or the first four, or the first. ARGV: how many sharers and waiters to skip; 1
-/// to answer nil unless the value is certainly a lock's. Returns nil if the key is free, otherwise {its value, its time
-/// left, the counter, 1 if there is another page, {sharer, its time left, ...}, {waiter, ...}}.
+/// Changes nothing. KEYS: as for `ask`, or the first four, or the first. ARGV: the scores at which the pages of sharers
+/// and of waiters begin; 1 to answer nil unless the value is certainly a lock's. Returns nil if the key is free, otherwise
+/// {its value, its time left, the counter, {the next two scores, unless this is all}, {sharer, its time left, ...},
+/// {waiter, ...}}. Pages overlap. They go by score, because ranks shift as leases are renewed and the line moves, and
+/// they fit into a reply of 64 KiB.
 inline constexpr lua holder_text{R"(
-local call, lock, skip, only_locks = redis.call, KEYS[1], tonumber(ARGV[1]), ARGV[2] == '1'
+local call, lock, only_locks = redis.call, KEYS[1], ARGV[3] == '1'
 local left = call('pttl', lock)
 if only_locks and (left < 0 or call('strlen', lock) > 512) then return false end
 local value = call('get', lock)
@@ -276,28 +275,32 @@ local is_shared = value == 'distlock.shared'
 if not value or only_locks and not (is_shared or value == 'released' or value:find('^' .. ('%x'):rep(32) .. '|')) then
   return false
 end
-local sharers, waiters, has_more = {}, {}, false
+local function page(key, from)
+  local some = call('zrange', key, from, '+inf', 'byscore', 'limit', 0, 75, 'withscores')
+  return some, some[150] and (some[2] == some[150] and '(' or '') .. some[150] or '+inf'
+end
+local sharers, waiters, more = {}, {}, {}
 if KEYS[2] then
   local time = call('time')
   local now = time[1] * 1000 + math.floor(time[2] / 1000)
-  local some = is_shared and call('zrange', KEYS[2], skip, skip + 74, 'withscores') or {}
+  local some, next_sharer = page(KEYS[2], is_shared and ARGV[1] or '+inf')
   for i = 1, #some, 2 do
     if some[i + 1] - now >= 0 and some[i]:sub(1, 9) ~= 'released.' then
       table.insert(sharers, some[i])
       table.insert(sharers, some[i + 1] - now)
     end
   end
-  local line = call('zrange', KEYS[3], skip, skip + 74)
-  for _, who in ipairs(line) do
-    local ends = (call('hget', KEYS[4], who) or ''):match('^%d+')
-    if ends and tonumber(ends) > now then table.insert(waiters, who) end
+  local line, next_waiter = page(KEYS[3], ARGV[2])
+  for i = 1, #line, 2 do
+    local ends = (call('hget', KEYS[4], line[i]) or ''):match('^%d+')
+    if ends and tonumber(ends) > now then table.insert(waiters, line[i]) end
   end
-  has_more = #some == 150 or #line == 75
+  if some[150] or line[150] then more = {next_sharer, next_waiter} end
 end
 local fence = KEYS[5] and tonumber(call('get', KEYS[5])) or 0
-return {value:sub(1, 512), left, fence, has_more and 1 or 0, sharers, waiters}
+return {value:sub(1, 512), left, fence, more, sharers, waiters}
 )"};
-inline constexpr script holder{holder_text.text(), "4130bdfa5579c669c53060c6b7608ac8dcbe1949"};
+inline constexpr script holder{holder_text.text(), "81dcf30846d571129cbf5fbeed85fe6e2d4905c6"};
 
 inline constexpr std::array all_scripts{&take, &ask, &renew, &raise, &drop, &release, &holder};
 

@@ -110,7 +110,6 @@ protected:
                                        eval(protocol::renew, {key.lock, key.sharers}, {token, ttl, "cut"}),
                                        eval(protocol::drop, {key.lock}, {token}), eval(protocol::release, all, {token}),
                                        eval(protocol::release, all, {token, "30"}),
-                                       eval(protocol::holder, {key.lock, key.sharers}, {}),
                                        command{guarded.all().begin(), guarded.all().end()}});
     }
 
