@@ -62,9 +62,9 @@ private:
         if (const auto held = client_.events.enter(); server.key_for_each_server() != std::vector{std::string{}}) {
             return false;
         }
-        std::vector<query> slots{{&server, {}, {"CLUSTER", "SLOTS"}}};
-        inquiry::run(client_, slots, 0);
-        return slots[0].got && slots[0].got->elements().size() > 1;
+        std::vector<query> map{{&server, {}, {"CLUSTER", "SLOTS"}}};
+        inquiry::run(client_, map, 0);
+        return map[0].got && map[0].got->elements().size() > 1;
     }
 
     /// A cluster only knows its masters once it has answered. Then the scan begins anew at each of them.
