@@ -246,7 +246,10 @@ if ours and try('exists', KEYS[3] or lock) ~= 1 then return 1 end
 local has_moved, outcome = ours, ours and 1 or value == shared and -2 or value and -1 or 0
 if value == shared and call('zrem', sharers, token) == 1 then
   outcome = 1
-  if ARGV[2] then call('zadd', sharers, now + ARGV[2], 'released.' .. token) end
+  if ARGV[2] then
+    call('zadd', sharers, now + ARGV[2], 'released.' .. token)
+    has_moved = true -- nobody calls when a min_hold ends, so the first in line has to learn its time
+  end
   end_with_last_sharer()
 elseif not ours and line then
   has_moved = first() == token
@@ -259,7 +262,7 @@ if line then pcall(function()
 end) end
 return outcome
 )"};
-inline constexpr script release{release_text.text(), "647dd165debf561ca23a351c0d6862f159d679ac"};
+inline constexpr script release{release_text.text(), "17ce3a526ca09d9f28b935980108f6822d10bbad"};
 
 /// Changes nothing. KEYS: as for `ask`, or the first four, or the first. ARGV: the scores at which the pages of sharers
 /// and of waiters begin; 1 to answer nil unless the value is certainly a lock's. Returns nil if the key is free, otherwise
